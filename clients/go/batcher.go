@@ -24,7 +24,7 @@ type batchItem[T any] struct {
 	ctx   context.Context
 	// The batch that contains the item, or nil while the item is waiting.
 	batch *batch
-	// Closed once err is set.
+	// This channel is closed once err is set.
 	done chan struct{}
 	err  error
 }
@@ -66,14 +66,19 @@ func (b *batcher[T]) submit(ctx context.Context, values ...T) []error {
 // abandon stops waiting for the items, and stores in errs what is known about each.
 func (b *batcher[T]) abandon(items []*batchItem[T], errs []error, cause error) {
 	b.mutex.Lock()
+
+	// A batch is canceled when its last caller stops waiting.
 	for _, item := range items {
-		if item.batch != nil {
-			if item.batch.wanted--; item.batch.wanted == 0 {
-				item.batch.cancel(cause)
-			}
+		if item.batch == nil {
+			continue
+		}
+		item.batch.wanted--
+		if item.batch.wanted == 0 {
+			item.batch.cancel(cause)
 		}
 	}
 
+	// An item that is not in a batch was never sent. A batch that continues may still succeed.
 	var ending []int
 	for index, item := range items {
 		switch {
@@ -87,13 +92,15 @@ func (b *batcher[T]) abandon(items []*batchItem[T], errs []error, cause error) {
 	}
 	b.mutex.Unlock()
 
-	// A canceled flush returns immediately, and knows why the batch was stuck and if it was sent.
+	// A canceled flush returns immediately. Its errors say why the batch was stuck, and whether
+	// the batch was sent.
 	for _, index := range ending {
 		<-items[index].done
 		errs[index] = items[index].err
 	}
 }
 
+// run sends batches until no item is waiting.
 func (b *batcher[T]) run() {
 	for {
 		ctx, items := b.next()
@@ -105,6 +112,7 @@ func (b *batcher[T]) run() {
 		for index, item := range items {
 			values[index] = item.value
 		}
+
 		for index, err := range b.flush(ctx, values) {
 			items[index].err = err
 			close(items[index].done)
@@ -118,9 +126,12 @@ func (b *batcher[T]) next() (context.Context, []*batchItem[T]) {
 	b.mutex.Lock()
 	defer b.mutex.Unlock()
 
+	// Skip the items whose callers have stopped waiting.
 	var items []*batchItem[T]
 	for len(items) == 0 && len(b.waiting) > 0 {
-		length := chunkLength(b.waiting, func(item *batchItem[T]) int { return b.size(item.value) })
+		length := chunkLength(b.waiting, func(item *batchItem[T]) int {
+			return b.size(item.value)
+		})
 		for _, item := range b.waiting[:length] {
 			if item.ctx.Err() == nil {
 				items = append(items, item)

@@ -25,11 +25,12 @@ import (
 // works, and leaves routing and pooling to rdb.
 type Client struct {
 	// Redis runs the commands that this package has no method for. In a client from [New], it
-	// connects to the seeds and follows the retry rules of go-redis, which may execute a write twice.
+	// connects to the seeds and follows the retry rules of go-redis, which may execute a write
+	// twice.
 	//
-	// If you supply this client yourself, its ReadTimeout must be longer than one second. Each worker
-	// and each shard being consumed then holds a pooled connection, so PoolSize must exceed their
-	// total number.
+	// If you supply this client yourself, its ReadTimeout must be longer than one second. Each
+	// worker and each shard being consumed then holds a pooled connection, so PoolSize must exceed
+	// their total number.
 	Redis redis.UniversalClient
 
 	// These fields are zero in a client that was written as a literal.
@@ -37,7 +38,7 @@ type Client struct {
 	timeout time.Duration
 	logger  *slog.Logger
 
-	// Maps the name of a topic to its *producer.
+	// This map holds the *producer of each topic, by the topic's name.
 	producers sync.Map
 }
 
@@ -55,7 +56,12 @@ func NewWithOptions(options Options) (*Client, error) {
 	}
 
 	cluster := newCluster(options, seeds)
-	return &Client{Redis: cluster.redis, cluster: cluster, timeout: options.Timeout, logger: options.Logger}, nil
+	return &Client{
+		Redis:   cluster.redis,
+		cluster: cluster,
+		timeout: options.Timeout,
+		logger:  options.Logger,
+	}, nil
 }
 
 // Connect is [New] for a single string, such as host:6380 or rediss://:password@host:6380.

@@ -44,18 +44,18 @@ const (
 // cluster decides which node receives each request.
 type cluster struct {
 	options Options
-	// Canceled with ErrClosed when the client is closed.
+	// This context is canceled with ErrClosed when the client is closed.
 	ctx    context.Context
 	cancel context.CancelCauseFunc
 	// The client that is exposed as [Client.Redis].
 	redis *redis.Client
-	// Shares the pool of redis, but not the hooks that the application adds to it.
+	// This client shares the pool of redis, but not the hooks that the application adds to redis.
 	twin  *redis.Client
 	seeds []*node
 
 	mutex   sync.Mutex
 	members map[string]*node
-	// Sorted by slot.
+	// The ranges are sorted by slot.
 	ranges []slotRange
 	// The cluster ID that the seeds report, if they are allowed to.
 	id          string
@@ -67,7 +67,9 @@ type cluster struct {
 
 func newCluster(options Options, seeds []*redis.Options) *cluster {
 	// Only the seeds' port serves databases other than 0.
-	options.SeedsOnly = options.SeedsOnly || seeds[0].DB != 0 || seeds[0].Network != "tcp"
+	if seeds[0].DB != 0 || seeds[0].Network != "tcp" {
+		options.SeedsOnly = true
+	}
 
 	c := &cluster{options: options}
 	c.ctx, c.cancel = context.WithCancelCause(context.Background())
@@ -95,10 +97,12 @@ func (c *cluster) dialAnySeed(ctx context.Context, _, _ string) (conn net.Conn, 
 	c.mutex.Unlock()
 
 	for _, seed := range seeds {
-		if conn, err = c.options.dial(ctx, seed.settings); err == nil {
+		conn, err = c.options.dial(ctx, seed.settings)
+		if err == nil {
 			break
 		}
 	}
+
 	if len(seeds) > 1 {
 		c.refresh(nil)
 	}
@@ -140,6 +144,7 @@ func (c *cluster) choose(slot int, failed *node) *node {
 		return leader
 	}
 
+	// Any seed can forward the request to the leader.
 	if failed == c.seeds[c.turn] {
 		c.turn = (c.turn + 1) % len(c.seeds)
 	}
@@ -189,6 +194,7 @@ func (c *cluster) refresh(suspect *node) {
 	c.startProbes(suspect)
 }
 
+// startProbes is like refresh, for a caller that holds the mutex.
 func (c *cluster) startProbes(suspect *node) {
 	if c.options.SeedsOnly && len(c.seeds) == 1 {
 		return
@@ -201,6 +207,7 @@ func (c *cluster) startProbes(suspect *node) {
 	}
 	c.refreshedAt = time.Now()
 
+	// Probe all seeds, all members that are not up, and a random sample of the other members.
 	nodes := c.nodes()
 	rand.Shuffle(len(nodes), func(i, j int) { nodes[i], nodes[j] = nodes[j], nodes[i] })
 	sampled := 0
@@ -238,8 +245,9 @@ func (c *cluster) finishProbe(node *node, view view, err error) {
 	// Behind a tunnel, an advertised address may belong to a node of an unrelated cluster.
 	foreign := !node.isSeed && (len(view.ranges) == 0 || (c.id != "" && view.id != c.id))
 	if err != nil || foreign {
-		// The attempts in progress are only abandoned if they have somewhere else to go.
 		node.health = down
+
+		// The attempts in progress are only abandoned if another node can serve them.
 		if c.hasHealthyNode() {
 			node.disconnect(true)
 		}

@@ -5,7 +5,7 @@ import "time"
 // The worker's constants are the same in all of Flin's client packages. They are specified in
 // docs/internals/worker.md in Flin's repository.
 const (
-	// How long a take waits after the previous take returned jobs. Each empty take doubles the wait.
+	// How long a take waits after the previous take returned jobs. Each empty take doubles it.
 	takeWaitMin = 20 * time.Millisecond
 	// How long an idle worker's take waits for jobs. A stopping worker waits for the reply.
 	takeWaitMax = 1 * time.Second
@@ -13,7 +13,7 @@ const (
 	leaseMin = 1 * time.Second
 	// How often a lease is renewed within its duration.
 	renewalsPerLease = 3
-	// The shortest delay of a [RetryAfter]. A job that returned immediately would starve later jobs.
+	// The shortest delay of a [RetryAfter]. A job that returned immediately would starve others.
 	retryAfterMin = 100 * time.Millisecond
 	// The length at which a failure's reason is truncated.
 	reasonCharsMax = 1000

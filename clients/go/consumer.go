@@ -15,7 +15,7 @@ import (
 const (
 	defaultSession = 10 * time.Second
 	// The longest interval between heartbeats.
-	heartbeat = time.Second
+	heartbeatIntervalMax = time.Second
 	// How long a consumer that has lost its cluster waits for each of its last requests.
 	lastRequestTimeout = 400 * time.Millisecond
 )
@@ -43,18 +43,27 @@ type ConsumeOptions struct {
 // Consume joins group and calls handle for each entry in this member's shards. It keeps running
 // through failovers, and waits for the topic to be created. Each shard has its own goroutine, which
 // handles the shard's entries in order. After an error or a panic, the same entry is retried one
-// second later, or after the delay of a [RetryAfter]. After [Permanent], the error is logged and the
-// entry is skipped.
+// second later, or after the delay of a [RetryAfter]. After [Permanent], the error is logged and
+// the entry is skipped.
 //
 // When ctx is done, or on SIGTERM or SIGINT, Consume finishes the entries in progress, releases its
-// shards and returns nil. A second signal ends the process. A handler learns of the shutdown through
-// [Stopping], and its context is not canceled.
-func (t *Topic) Consume(ctx context.Context, group string, handle func(context.Context, Entry) error) error {
+// shards and returns nil. A second signal ends the process. A handler learns of the shutdown
+// through [Stopping], and its context is not canceled.
+func (t *Topic) Consume(
+	ctx context.Context,
+	group string,
+	handle func(context.Context, Entry) error,
+) error {
 	return t.ConsumeWithOptions(ctx, group, ConsumeOptions{}, handle)
 }
 
 // ConsumeWithOptions is like [Topic.Consume], with options.
-func (t *Topic) ConsumeWithOptions(ctx context.Context, group string, options ConsumeOptions, handle func(context.Context, Entry) error) error {
+func (t *Topic) ConsumeWithOptions(
+	ctx context.Context,
+	group string,
+	options ConsumeOptions,
+	handle func(context.Context, Entry) error,
+) error {
 	start, err := options.parse()
 	if err != nil {
 		return wrap(err, "consume", t.name)
@@ -67,7 +76,8 @@ func (t *Topic) ConsumeWithOptions(ctx context.Context, group string, options Co
 	stop, requestStop := context.WithCancel(ctx)
 	defer requestStop()
 	if !options.IgnoreSignals {
-		defer watchSignals(log, requestStop)()
+		restoreSignals := watchSignals(log, requestStop)
+		defer restoreSignals()
 	}
 
 	m := &member{
@@ -119,10 +129,10 @@ type member struct {
 	handle func(context.Context, Entry) error
 	log    *slog.Logger
 
-	// Done once the consumer has been asked to stop, or has failed.
+	// This context is done once the consumer has been asked to stop, or has failed.
 	stop        context.Context
 	requestStop func()
-	// Closed once the group has been told not to assign more shards to this member.
+	// This channel is closed once the group has been told not to assign more shards to this member.
 	draining chan struct{}
 
 	// The time until which the session is certain to last, or nil before the first heartbeat.
@@ -140,7 +150,7 @@ type member struct {
 func (m *member) run() error {
 	graceful, cancel := withGrace(m.stop)
 	defer cancel()
-	m.attend(graceful)
+	m.sendHeartbeats(graceful)
 
 	// A member that never got a reply may still have joined, so it leaves in either case.
 	if m.sessionEnd.Load() != nil {
@@ -154,8 +164,8 @@ func (m *member) run() error {
 	return nil
 }
 
-// attend sends heartbeats until the consumer is asked to stop.
-func (m *member) attend(ctx context.Context) {
+// sendHeartbeats sends heartbeats until the consumer is asked to stop.
+func (m *member) sendHeartbeats(ctx context.Context) {
 	warned := false
 	for m.stop.Err() == nil {
 		err := m.join(ctx)
@@ -230,7 +240,8 @@ func (m *member) leave() {
 	defer cancel()
 
 	if _, err := m.send(ctx, "T.LEAVE", m.name); isTransient(err) {
-		m.log.Warn("flin: the consumer could not leave its group, and remains until its session expires", "error", err)
+		m.log.Warn("flin: the consumer could not leave its group, "+
+			"and remains until its session expires", "error", err)
 	}
 }
 
@@ -258,6 +269,7 @@ func (m *member) join(ctx context.Context) error {
 			m.readers[shard].end()
 		}
 	}
+
 	for shard, reader := range m.readers {
 		if !owned[shard] {
 			reader.revoke()
@@ -276,7 +288,8 @@ func (m *member) send(ctx context.Context, command string, args ...any) (any, er
 	return m.topic.client.doInBackground(ctx, r)
 }
 
-// check handles the error of a request that was retried for as long as possible.
+// check handles the final error of a request. A transient error means that the cluster is
+// unreachable, and any other error stops the consumer.
 func (m *member) check(err error) {
 	if isTransient(err) {
 		m.unreachable.Store(true)
@@ -292,5 +305,5 @@ func (m *member) hasSession() bool {
 }
 
 func (m *member) heartbeatInterval() time.Duration {
-	return min(heartbeat, m.session/4)
+	return min(heartbeatIntervalMax, m.session/4)
 }

@@ -37,7 +37,8 @@ func (e *BatchError[K]) Error() string {
 		return "no item has failed"
 	}
 	first := slices.Min(slices.Collect(maps.Keys(e.Failed)))
-	return fmt.Sprintf("%d of the items failed, starting with %#v: %v", len(e.Failed), first, e.Failed[first])
+	return fmt.Sprintf("%d of the items failed, starting with %#v: %v",
+		len(e.Failed), first, e.Failed[first])
 }
 
 // Unwrap lets [errors.Is] find the error of any item.

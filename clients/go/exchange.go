@@ -49,6 +49,8 @@ func process(ctx context.Context, client redis.UniversalClient, commands []comma
 	for _, cmd := range commands {
 		_ = pipeline.Process(ctx, cmd) // This only queues the command.
 	}
+
+	// A command that has no result of its own gets the pipeline's error.
 	_, err := pipeline.Exec(ctx)
 	for _, cmd := range commands {
 		if cmd.Val() == nil && cmd.Err() == nil {
@@ -103,6 +105,7 @@ func exchangeWithClient(ctx context.Context, client redis.UniversalClient, reque
 	for index, r := range requests {
 		commands[index] = newCommand(attempt, r, r.nextArgs())
 	}
+
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
@@ -126,7 +129,9 @@ func exchangeWithClient(ctx context.Context, client redis.UniversalClient, reque
 		default:
 			r.record(nil, errNoReply, true)
 		}
-		failed = failed || isTransient(r.err)
+		if isTransient(r.err) {
+			failed = true
+		}
 	}
 
 	// A cluster client would otherwise keep using a frozen leader until its periodic reload.
@@ -179,14 +184,15 @@ func (a gatedArgument) String() string {
 }
 
 // handshakeHook keeps the reason why a node has rejected a connection, for example because it
-// requires TLS. go-redis would take that reply for a server without HELLO, and send the command on
-// the closed connection.
+// requires TLS. go-redis would conclude from that reply that the server lacks HELLO, and would send
+// the command on the closed connection.
 type handshakeHook struct{}
 
 func (handshakeHook) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
 	return func(ctx context.Context, cmd redis.Cmder) error {
 		err := next(ctx, cmd)
-		if errorCode(err) == "ERR" && cmd.Name() == "hello" && !strings.Contains(err.Error(), "unknown command") {
+		helloFailed := cmd.Name() == "hello" && errorCode(err) == "ERR"
+		if helloFailed && !strings.Contains(err.Error(), "unknown command") {
 			return handshakeError{err}
 		}
 		return err

@@ -16,12 +16,13 @@ import (
 // counts as 100 ms. A job that would expire during the delay becomes a dead letter.
 func RetryAfter(delay time.Duration) error {
 	delay = max(delay, retryAfterMin)
-	return &verdict{error: fmt.Errorf("the handler asked for a retry after %v", delay), retryAfter: delay}
+	reason := fmt.Errorf("the handler asked for a retry after %v", delay)
+	return &verdict{error: reason, retryAfter: delay}
 }
 
 // Permanent returns an error with which a job's handler makes the job a dead letter immediately.
-// The text of reason is stored with the dead letter. A topic has no dead letters, so a consumer logs
-// the error and skips the entry.
+// The text of reason is stored with the dead letter. A topic has no dead letters, so a consumer
+// logs the error and skips the entry.
 func Permanent(reason error) error {
 	if reason == nil {
 		reason = errors.New("the job has failed permanently")
@@ -77,11 +78,16 @@ func (f *failure) attrs() []any {
 	return []any{"error", f.err}
 }
 
-// startHandler runs a handler in a new goroutine, and delivers nil if it succeeds. A panic or a call
-// to runtime.Goexit is a failure.
-func startHandler[T any](ctx context.Context, handle func(context.Context, T) error, item T) <-chan *failure {
+// startHandler runs a handler in a new goroutine, and delivers nil if it succeeds. A panic or a
+// call to runtime.Goexit is a failure.
+func startHandler[T any](
+	ctx context.Context,
+	handle func(context.Context, T) error,
+	item T,
+) <-chan *failure {
 	result := make(chan *failure, 1)
 	go func() {
+		// This value only remains if the handler neither returns nor panics.
 		failed := goexitFailure
 		defer func() {
 			if value := recover(); value != nil {
@@ -104,7 +110,8 @@ func panicLocation() string {
 	frames := runtime.CallersFrames(callers[:runtime.Callers(3, callers)])
 	for {
 		frame, more := frames.Next()
-		inRuntime := strings.HasPrefix(frame.Function, "runtime.") || strings.HasPrefix(frame.Function, "internal/runtime/")
+		inRuntime := strings.HasPrefix(frame.Function, "runtime.") ||
+			strings.HasPrefix(frame.Function, "internal/runtime/")
 		if !inRuntime || !more {
 			return fmt.Sprintf("%s:%d", frame.File, frame.Line)
 		}

@@ -24,12 +24,15 @@ func (w *worker) run(d delivery) {
 	case <-d.lease.lost:
 	case <-w.stop.Done():
 	}
+
 	switch {
 	case isClosed(d.lease.lost):
 		w.log.Warn("flin: a job was not started, because its lease had ended", "id", d.job.ID)
-		w.giveBack(d, nack{mode: "POSTPONE", reason: "the lease ended before the worker started the job"})
+		reason := "the lease ended before the worker started the job"
+		w.giveBack(d, nack{mode: "POSTPONE", reason: reason})
 	case w.stop.Err() != nil:
-		w.giveBack(d, nack{mode: "POSTPONE", reason: "the worker stopped before it started the job"})
+		reason := "the worker stopped before it started the job"
+		w.giveBack(d, nack{mode: "POSTPONE", reason: reason})
 	default:
 		w.supervise(d)
 	}
@@ -43,6 +46,7 @@ func (w *worker) supervise(d delivery) {
 	if d.deadline.IsZero() && w.options.Timeout > 0 {
 		d.deadline = time.Now().Add(w.options.Timeout)
 	}
+
 	// The time limit has its own context, because it still applies after the lease is lost.
 	limit := context.Background()
 	if !d.deadline.IsZero() {
@@ -59,6 +63,7 @@ func (w *worker) supervise(d delivery) {
 		d.lease.acknowledged.Store(true)
 		w.leases.forget(d.lease)
 	}
+
 	result := startHandler(ctx, w.handle, d.job)
 	lost := d.lease.lost
 	for {
@@ -72,7 +77,9 @@ func (w *worker) supervise(d delivery) {
 			return
 
 		case <-lost:
+			// A nil channel blocks forever, so this case only runs once.
 			lost = nil
+
 			// The server ends the lease at the time limit, possibly just before the local timer.
 			if !d.earliestDeadline.IsZero() && time.Now().After(d.earliestDeadline) {
 				cancel(ErrTimeLimit)
@@ -82,6 +89,7 @@ func (w *worker) supervise(d delivery) {
 			}
 
 		case <-limit.Done():
+			// The handler's context has the same deadline, and must end before the job is returned.
 			<-ctx.Done()
 			abandon := time.After(abandonAfter)
 			w.reportTimeLimit(d)
@@ -109,13 +117,14 @@ func (w *worker) awaitHandler(d delivery, result <-chan *failure, abandon <-chan
 	case <-w.overdue:
 	case <-abandon:
 		if len(result) == 0 {
-			w.log.Warn("flin: a handler ignores its context, and keeps running in the background", "id", d.job.ID)
+			w.log.Warn("flin: a handler ignores its context, and keeps running in the background",
+				"id", d.job.ID)
 		}
 	}
 }
 
-// settle reports a handler's result. Even a lease that counts as lost may still be valid, and the
-// server ignores the receipt otherwise.
+// settle reports a handler's result, even if the worker considers the lease lost. The lease may
+// still be valid, and the server ignores the receipt if it is not.
 func (w *worker) settle(d delivery, failed *failure) {
 	if failed == nil {
 		w.acknowledge(d)
@@ -134,7 +143,8 @@ func (w *worker) settle(d delivery, failed *failure) {
 		}
 	}
 
-	if missed := w.giveBack(d, n); missed && !isClosed(d.lease.lost) {
+	missed := w.giveBack(d, n)
+	if missed && !isClosed(d.lease.lost) {
 		w.log.Warn("flin: a failed job was no longer leased", "id", d.job.ID)
 	}
 }
@@ -143,6 +153,7 @@ func (w *worker) acknowledge(d delivery) {
 	if d.lease.acknowledged.Load() {
 		return
 	}
+
 	ctx, cancel := w.settleContext()
 	defer cancel()
 	w.logUnsettled(d, w.acks.submit(ctx, d.job.Receipt)[0])
@@ -153,6 +164,7 @@ func (w *worker) giveBack(d delivery, n nack) (missed bool) {
 	if d.lease.acknowledged.Load() {
 		return false
 	}
+
 	w.leases.forget(d.lease)
 	ctx, cancel := w.settleContext()
 	defer cancel()
@@ -160,7 +172,10 @@ func (w *worker) giveBack(d delivery, n nack) (missed bool) {
 	for {
 		r := newRequest(idempotent, "Q.NACK", w.queue.name, n.args(d.job.Receipt)...)
 		reply, err := w.queue.client.doInBackground(ctx, r)
-		if n.mode == "" || errorCode(err) == "" || isTransient(err) {
+
+		// An ordinary failure has no fallback.
+		rejected := errorCode(err) != "" && !isTransient(err)
+		if !rejected || n.mode == "" {
 			w.logUnsettled(d, err)
 			return err == nil && toInt(reply) == 0 && !r.uncertain
 		}
@@ -183,6 +198,7 @@ func (w *worker) settleContext() (context.Context, context.CancelFunc) {
 
 func (w *worker) logUnsettled(d delivery, err error) {
 	if err != nil {
-		w.log.Warn("flin: a job could not be settled, and may run again", "id", d.job.ID, "error", err)
+		w.log.Warn("flin: a job could not be settled, and may run again",
+			"id", d.job.ID, "error", err)
 	}
 }

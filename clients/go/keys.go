@@ -52,15 +52,18 @@ func (c *Client) Delete(ctx context.Context, key string) (bool, error) {
 // values and a [BatchError].
 func (c *Client) GetMany(ctx context.Context, keys ...string) (map[string][]byte, error) {
 	values := make(map[string][]byte, len(keys))
-	err := c.sendBySlot(ctx, keys, nil, func(keys []string) *request {
+	build := func(keys []string) *request {
 		return newRequest(readOnly, "MGET", keys[0], toArgs(keys[1:])...)
-	}, func(keys []string, reply any) {
+	}
+	collect := func(keys []string, reply any) {
 		for index, key := range keys {
 			if value, ok := at(reply, index).(string); ok {
 				values[key] = []byte(value)
 			}
 		}
-	})
+	}
+
+	err := c.sendBySlot(ctx, keys, nil, build, collect)
 	return values, wrap(err, "get", "keys")
 }
 
@@ -76,7 +79,7 @@ func (c *Client) SetMany(ctx context.Context, values map[string][]byte, ttl time
 		}
 	}
 
-	err := c.sendBySlot(ctx, slices.Collect(maps.Keys(values)), values, func(keys []string) *request {
+	build := func(keys []string) *request {
 		var pairs []any
 		for _, key := range keys {
 			pairs = append(pairs, key, string(values[key]))
@@ -84,10 +87,14 @@ func (c *Client) SetMany(ctx context.Context, values map[string][]byte, ttl time
 
 		args := slices.Concat([]any{"MSET"}, pairs)
 		if ttl > 0 {
-			args = slices.Concat([]any{"MSETEX", strconv.Itoa(len(keys))}, pairs, []any{"PX", milliseconds(ttl)})
+			args = slices.Concat([]any{"MSETEX", strconv.Itoa(len(keys))}, pairs)
+			args = append(args, "PX", milliseconds(ttl))
 		}
 		return &request{args: args, key: keys[0], effect: unrepeatable}
-	}, func([]string, any) {})
+	}
+	ignoreReply := func([]string, any) {}
+
+	err := c.sendBySlot(ctx, slices.Collect(maps.Keys(values)), values, build, ignoreReply)
 	return wrap(err, "set", "keys")
 }
 
@@ -95,16 +102,20 @@ func (c *Client) SetMany(ctx context.Context, values map[string][]byte, ttl time
 // If some keys fail, the error is a [BatchError], and the count covers the other keys.
 func (c *Client) DeleteMany(ctx context.Context, keys ...string) (int64, error) {
 	var deleted int64
-	err := c.sendBySlot(ctx, keys, nil, func(keys []string) *request {
+	build := func(keys []string) *request {
 		return newRequest(unrepeatable, "DEL", keys[0], toArgs(keys[1:])...)
-	}, func(_ []string, reply any) {
+	}
+	collect := func(_ []string, reply any) {
 		deleted += toInt(reply)
-	})
+	}
+
+	err := c.sendBySlot(ctx, keys, nil, build, collect)
 	return deleted, wrap(err, "delete", "keys")
 }
 
-// sendBySlot sends one command for each hash slot in a chunk of the keys, one chunk at a time. It
-// passes each successful reply to collect. values is only used to determine the size of a chunk.
+// sendBySlot splits the keys into chunks, and sends one chunk at a time. It calls build to create
+// one request for each hash slot in a chunk, and passes each successful reply to collect. values
+// is only used to determine the size of a chunk.
 func (c *Client) sendBySlot(
 	ctx context.Context,
 	keys []string,

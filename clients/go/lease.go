@@ -9,16 +9,16 @@ import (
 	"time"
 )
 
-// lease is a worker's knowledge of one job's lease.
+// lease is the worker's record of one job's lease.
 //
 // A lease is measured from the moment when its take or renewal was sent, because the server cannot
 // have started it earlier. The worker therefore declares it lost no later than the server does.
 type lease struct {
 	receipt  string
 	duration time.Duration
-	// Closed once enough of the lease is known to remain for the job to start.
+	// This channel is closed once the lease is known to last long enough for the job to start.
 	confirmed chan struct{}
-	// Closed when the lease is lost.
+	// This channel is closed when the lease is lost.
 	lost chan struct{}
 	// Whether the handler has acknowledged the job itself.
 	acknowledged atomic.Bool
@@ -32,7 +32,7 @@ type lease struct {
 type leaseKeeper struct {
 	queue *Queue
 	log   *slog.Logger
-	// Signals that a lease is due before wakeAt.
+	// This channel wakes the keeper if a new lease is due before wakeAt.
 	wake chan struct{}
 
 	mutex  sync.Mutex
@@ -41,22 +41,33 @@ type leaseKeeper struct {
 }
 
 func newLeaseKeeper(queue *Queue, log *slog.Logger) *leaseKeeper {
-	return &leaseKeeper{queue: queue, log: log, wake: make(chan struct{}, 1), leases: map[*lease]struct{}{}}
+	return &leaseKeeper{
+		queue:  queue,
+		log:    log,
+		wake:   make(chan struct{}, 1),
+		leases: map[*lease]struct{}{},
+	}
 }
 
 // track starts to renew a lease that began no earlier than start.
 func (k *leaseKeeper) track(receipt string, duration time.Duration, start time.Time) *lease {
-	l := &lease{receipt: receipt, duration: duration, confirmed: make(chan struct{}), lost: make(chan struct{})}
+	l := &lease{
+		receipt:   receipt,
+		duration:  duration,
+		confirmed: make(chan struct{}),
+		lost:      make(chan struct{}),
+	}
 
 	k.mutex.Lock()
 	defer k.mutex.Unlock()
 	k.leases[l] = struct{}{}
 	l.start = start
 
-	// A take that has waited cannot tell when its leases began. If they look old, the job waits for
-	// a renewal, which is due immediately. Without a renewal, the lease has certainly expired one
-	// duration from now.
+	// The lease began before now, so it expires within one duration unless it is renewed.
 	l.expiry = time.AfterFunc(duration, func() { k.lose(l) })
+
+	// If the take was slow, the worker cannot tell whether the node waited for a message or the
+	// reply was delayed. The job then waits for a renewal, which is due immediately.
 	if time.Since(start) < duration/2 {
 		l.confirm(start)
 	}
@@ -78,6 +89,7 @@ func (k *leaseKeeper) forget(l *lease) {
 	delete(k.leases, l)
 }
 
+// lose stops renewing a lease, and notifies its job.
 func (k *leaseKeeper) lose(l *lease) {
 	k.mutex.Lock()
 	defer k.mutex.Unlock()
@@ -108,7 +120,8 @@ func (k *leaseKeeper) run(ctx context.Context) {
 	}
 }
 
-// collectDue returns the leases to renew, grouped by duration, or else how long to wait.
+// collectDue returns the leases to renew, grouped by duration. If no lease is due, it returns the
+// time until the next renewal instead.
 func (k *leaseKeeper) collectDue() (map[time.Duration][]*lease, time.Duration) {
 	k.mutex.Lock()
 	defer k.mutex.Unlock()
@@ -136,12 +149,7 @@ func (k *leaseKeeper) collectDue() (map[time.Duration][]*lease, time.Duration) {
 
 // renew renews leases of the same duration.
 func (k *leaseKeeper) renew(ctx context.Context, leases []*lease) {
-	k.mutex.Lock()
-	leases = slices.DeleteFunc(slices.Clone(leases), func(l *lease) bool {
-		_, tracked := k.leases[l]
-		return !tracked
-	})
-	k.mutex.Unlock()
+	leases = k.stillTracked(leases)
 	if len(leases) == 0 {
 		return
 	}
@@ -151,6 +159,7 @@ func (k *leaseKeeper) renew(ctx context.Context, leases []*lease) {
 	for _, l := range leases {
 		r.args = append(r.args, l.receipt)
 	}
+
 	// A short lease must leave time for a second attempt on another connection.
 	r.replyTimeout = min(max(duration/4, time.Second), replyTimeout)
 
@@ -158,36 +167,58 @@ func (k *leaseKeeper) renew(ctx context.Context, leases []*lease) {
 	reply, err := k.queue.client.doInBackground(limited, r)
 	cancel()
 
-	switch renewed := int(toInt(reply)); {
+	renewed := int(toInt(reply))
+	switch {
 	case err != nil:
 		if !isTransient(err) {
 			k.log.Warn("flin: leases could not be renewed", "error", err)
 			pause(ctx, min(duration/6, time.Second))
 		}
 	case renewed == len(leases):
-		k.mutex.Lock()
-		for _, l := range leases {
-			if _, tracked := k.leases[l]; tracked {
-				l.confirm(r.sentAt)
-			}
-		}
-		k.mutex.Unlock()
+		k.confirmAll(leases, r.sentAt)
 	case renewed == 0:
 		for _, l := range leases {
 			k.lose(l)
 		}
 	default:
-		// The reply does not say which leases have ended, so narrow them down.
+		// The reply does not say which leases have ended, so each half is renewed separately.
 		k.renew(ctx, leases[:len(leases)/2])
 		k.renew(ctx, leases[len(leases)/2:])
 	}
 }
 
+// stillTracked returns the leases that have been neither forgotten nor lost.
+func (k *leaseKeeper) stillTracked(leases []*lease) []*lease {
+	k.mutex.Lock()
+	defer k.mutex.Unlock()
+
+	var tracked []*lease
+	for _, l := range leases {
+		if _, ok := k.leases[l]; ok {
+			tracked = append(tracked, l)
+		}
+	}
+	return tracked
+}
+
+// confirmAll records a successful renewal that was sent at sentAt.
+func (k *leaseKeeper) confirmAll(leases []*lease, sentAt time.Time) {
+	k.mutex.Lock()
+	defer k.mutex.Unlock()
+
+	for _, l := range leases {
+		if _, ok := k.leases[l]; ok {
+			l.confirm(sentAt)
+		}
+	}
+}
+
+// due returns the time of the lease's next renewal.
 func (l *lease) due() time.Time {
 	return l.start.Add(l.duration / renewalsPerLease)
 }
 
-// confirm records that the server held the lease for its full duration at some time after start.
+// confirm records that the server granted or renewed the lease no earlier than start.
 func (l *lease) confirm(start time.Time) {
 	l.start = start
 	remaining := time.Until(start.Add(l.duration))

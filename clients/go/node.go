@@ -25,8 +25,8 @@ type node struct {
 	cluster  *cluster
 	settings *redis.Options
 	isSeed   bool
-	// Limits the concurrent requests of the application. Requests wait here and not in the pool of
-	// go-redis, so that the wait does not count towards the time that the node has to reply.
+	// This semaphore limits the application's concurrent requests. Requests wait here and not in
+	// the pool of go-redis, so that the wait does not count towards the reply timeout.
 	turns chan struct{}
 
 	// These fields are guarded by the cluster's mutex.
@@ -42,30 +42,33 @@ type node struct {
 // pools is one generation of a node's connections. After a timeout, the idle connections are
 // probably dead too, so the node replaces them all instead of discovering that one at a time.
 type pools struct {
-	// The keys say whether the client is for background requests.
-	clients map[bool]*redis.Client
-	users   int
-	// Canceled to abandon the attempts that use these connections.
+	// The application's requests and the background requests of workers and consumers use separate
+	// clients. Each client is nil until its first use.
+	application *redis.Client
+	background  *redis.Client
+	// The number of attempts that are using these connections.
+	users int
+	// Canceling this context abandons those attempts.
 	ctx   context.Context
 	abort context.CancelCauseFunc
 }
 
 func newNode(cluster *cluster, settings *redis.Options, isSeed bool) *node {
-	return &node{cluster: cluster, settings: settings, isSeed: isSeed, turns: make(chan struct{}, settings.PoolSize)}
+	return &node{
+		cluster:  cluster,
+		settings: settings,
+		isSeed:   isSeed,
+		turns:    make(chan struct{}, settings.PoolSize),
+	}
 }
 
-// exchange makes one attempt to run the requests, which are all background requests or none.
+// exchange makes one attempt to run the requests. They share a connection, so the caller must not
+// mix background requests with the application's requests.
 func (n *node) exchange(ctx context.Context, requests []*request) {
-	fail := func(err error, sent bool) {
-		for _, r := range requests {
-			r.record(nil, err, sent)
-		}
-	}
-
 	background := requests[0].background
 	pools, client, err := n.acquire(ctx, background)
 	if err != nil {
-		fail(err, false)
+		recordFailure(requests, err, false)
 		return
 	}
 
@@ -79,6 +82,7 @@ func (n *node) exchange(ctx context.Context, requests []*request) {
 		commands[index] = newCommand(attempt, r, args)
 	}
 
+	// A slow reply triggers a probe, which abandons this attempt if the node is down.
 	done := make(chan struct{})
 	slow := time.AfterFunc(requests[0].block+slowReply, func() { n.cluster.refresh(n) })
 	go func() {
@@ -104,9 +108,15 @@ func (n *node) exchange(ctx context.Context, requests []*request) {
 			r.record(reply, err, sent)
 		}
 	case ctx.Err() != nil:
-		fail(ctx.Err(), sent)
+		recordFailure(requests, ctx.Err(), sent)
 	default:
-		fail(context.Cause(pools.ctx), sent)
+		recordFailure(requests, context.Cause(pools.ctx), sent)
+	}
+}
+
+func recordFailure(requests []*request, err error, sent bool) {
+	for _, r := range requests {
+		r.record(nil, err, sent)
 	}
 }
 
@@ -121,8 +131,12 @@ func (n *node) inspect(pools *pools, commands []command) {
 			timedOut = true
 			cmd.SetErr(fmt.Errorf("%w: %s", errNoReply, n.settings.Addr))
 		}
-		ended = ended || endsConnection(err)
-		failed = failed || (isTransient(err) && !errors.Is(err, errAbandoned))
+		if endsConnection(err) {
+			ended = true
+		}
+		if isTransient(err) && !errors.Is(err, errAbandoned) {
+			failed = true
+		}
 	}
 
 	// go-redis cannot always tell that a node has closed a connection in its pool.
@@ -156,13 +170,20 @@ func (n *node) acquire(ctx context.Context, background bool) (*pools, *redis.Cli
 	}
 
 	pools := n.currentPools()
-	if pools.clients[background] == nil {
-		pools.clients[background] = n.newClient(background)
+	client := &pools.application
+	if background {
+		client = &pools.background
 	}
+	if *client == nil {
+		*client = n.newClient(background)
+	}
+
 	pools.users++
-	return pools, pools.clients[background], nil
+	return pools, *client, nil
 }
 
+// waitForTurn waits until the node has room for another request. It fails if the node goes down
+// while another node could serve the request.
 func (n *node) waitForTurn(ctx context.Context) error {
 	for {
 		select {
@@ -191,7 +212,7 @@ func (n *node) closedError() error {
 func (n *node) currentPools() *pools {
 	if n.current == nil {
 		ctx, abort := context.WithCancelCause(n.cluster.ctx)
-		n.current = &pools{clients: map[bool]*redis.Client{}, ctx: ctx, abort: abort}
+		n.current = &pools{ctx: ctx, abort: abort}
 	}
 	return n.current
 }
@@ -206,7 +227,7 @@ func (n *node) newClient(background bool) *redis.Client {
 
 	settings.Dialer = n.dialQuietly
 	if settings.MinIdleConns > 0 {
-		// A pool that dials ahead has to see failures, or it would fill up with failed connections.
+		// A pool that dials ahead has to see failures, or it would fill up with dead connections.
 		settings.Dialer = func(ctx context.Context, _, _ string) (net.Conn, error) {
 			return n.cluster.options.dial(ctx, n.settings)
 		}
@@ -277,13 +298,20 @@ func (n *node) close() {
 	n.disconnect(false)
 }
 
-// closeIfUnused closes retired connections, and waits for their attempts unless the client is closed.
+// closeIfUnused closes retired connections once their last attempt has ended. If the whole client
+// has been closed, it does not wait for the attempts.
 func (n *node) closeIfUnused(pools *pools) {
-	if pools == n.current || (pools.users > 0 && n.cluster.ctx.Err() == nil) {
+	if pools == n.current {
 		return
 	}
-	for _, client := range pools.clients {
-		_ = client.Close() // No caller could act on the error.
+	if pools.users > 0 && n.cluster.ctx.Err() == nil {
+		return
+	}
+
+	for _, client := range []*redis.Client{pools.application, pools.background} {
+		if client != nil {
+			_ = client.Close() // No caller could act on the error.
+		}
 	}
 	pools.abort(errNodeDown)
 }

@@ -67,7 +67,8 @@ type Options struct {
 // parse validates the options, and returns the connection settings of each seed.
 func (o Options) parse() ([]*redis.Options, error) {
 	if o.PoolSize < 0 || o.MinIdleConns < 0 || o.DialTimeout < 0 || o.Timeout < 0 {
-		return nil, errors.New("PoolSize, MinIdleConns, DialTimeout and Timeout must not be negative")
+		return nil, errors.New(
+			"PoolSize, MinIdleConns, DialTimeout and Timeout must not be negative")
 	}
 	if o.CAFile != "" {
 		if _, err := readCAs(o.CAFile); err != nil {
@@ -80,7 +81,8 @@ func (o Options) parse() ([]*redis.Options, error) {
 		for _, address := range splitSeeds(text) {
 			seed, err := parseSeed(address)
 			if err != nil {
-				return nil, fmt.Errorf("seed %d is invalid (%w); use host:6380 or redis://:password@host:6380", len(seeds)+1, err)
+				const advice = "use host:6380 or redis://:password@host:6380"
+				return nil, fmt.Errorf("seed %d is invalid (%w); %s", len(seeds)+1, err, advice)
 			}
 			o.applyTo(seed)
 			seeds = append(seeds, seed)
@@ -93,7 +95,8 @@ func (o Options) parse() ([]*redis.Options, error) {
 	first := seeds[0]
 	for _, seed := range seeds[1:] {
 		sameUser := seed.Username == first.Username && seed.Password == first.Password
-		if !sameUser || seed.DB != first.DB || (seed.TLSConfig == nil) != (first.TLSConfig == nil) {
+		sameScheme := (seed.TLSConfig == nil) == (first.TLSConfig == nil)
+		if !sameUser || !sameScheme || seed.DB != first.DB {
 			return nil, errors.New("all seeds must have the same scheme, credentials and database")
 		}
 	}
@@ -107,7 +110,9 @@ func (o Options) applyTo(seed *redis.Options) {
 	seed.MinIdleConns = cmp.Or(o.MinIdleConns, seed.MinIdleConns)
 	seed.ConnMaxIdleTime = cmp.Or(o.ConnMaxIdleTime, seed.ConnMaxIdleTime)
 	seed.DialTimeout = cmp.Or(o.DialTimeout, seed.DialTimeout, defaultDialTimeout)
-	seed.MaintNotificationsConfig = &maintnotifications.Config{Mode: maintnotifications.ModeDisabled}
+	seed.MaintNotificationsConfig = &maintnotifications.Config{
+		Mode: maintnotifications.ModeDisabled,
+	}
 
 	switch {
 	case o.TLS != nil:
@@ -136,7 +141,9 @@ func (o Options) dial(ctx context.Context, settings *redis.Options) (net.Conn, e
 		config = config.Clone()
 		config.RootCAs = authorities
 	}
-	return (&tls.Dialer{NetDialer: dialer, Config: config}).DialContext(ctx, settings.Network, settings.Addr)
+
+	tlsDialer := &tls.Dialer{NetDialer: dialer, Config: config}
+	return tlsDialer.DialContext(ctx, settings.Network, settings.Addr)
 }
 
 func readCAs(path string) (*x509.CertPool, error) {
@@ -160,22 +167,29 @@ var (
 
 // splitSeeds returns one address for each host in text. A password may contain commas too.
 func splitSeeds(text string) []string {
+	// Put each URL on its own line.
+	lines := nextURL.ReplaceAllString(strings.TrimSpace(text), "\n$1")
+
 	var addresses []string
-	for list := range strings.SplitSeq(nextURL.ReplaceAllString(strings.TrimSpace(text), "\n$1"), "\n") {
-		parts := urlParts.FindStringSubmatch(list)
-		if parts == nil {
-			parts = []string{list, "", list, ""}
+	for line := range strings.SplitSeq(lines, "\n") {
+		// A line is either a plain list of hosts, or a URL whose hosts share its other parts.
+		var prefix, suffix string
+		hostList := line
+		if parts := urlParts.FindStringSubmatch(line); parts != nil {
+			prefix = parts[1]
+			hostList = parts[2]
+			suffix = parts[3]
 		}
 
-		hosts := strings.Split(parts[2], ",")
+		hosts := strings.Split(hostList, ",")
 		for _, host := range hosts {
 			host = strings.TrimSpace(host)
 			if host == "" && len(hosts) > 1 {
-				// In a URL, go-redis would take the missing host for localhost.
+				// In a URL, go-redis would treat the missing host as localhost.
 				addresses = append(addresses, "")
 				continue
 			}
-			addresses = append(addresses, parts[1]+host+parts[3])
+			addresses = append(addresses, prefix+host+suffix)
 		}
 	}
 	return addresses
@@ -189,7 +203,8 @@ func parseSeed(address string) (*redis.Options, error) {
 	if strings.Contains(address, "://") || strings.HasPrefix(address, "unix:/") {
 		seed, err := redis.ParseURL(address)
 		if _, malformed := errors.AsType[*url.Error](err); malformed {
-			return nil, errors.New("the URL is malformed, or has special characters that are not percent-encoded")
+			return nil, errors.New(
+				"the URL is malformed, or has special characters that are not percent-encoded")
 		}
 		return seed, err
 	}
@@ -201,5 +216,7 @@ func parseSeed(address string) (*redis.Options, error) {
 	if number, err := strconv.ParseUint(port, 10, 16); err != nil || number == 0 {
 		return nil, errors.New("the port is not a number from 1 to 65535")
 	}
-	return &redis.Options{Network: "tcp", Addr: net.JoinHostPort(cmp.Or(host, "localhost"), port)}, nil
+
+	host = cmp.Or(host, "localhost")
+	return &redis.Options{Network: "tcp", Addr: net.JoinHostPort(host, port)}, nil
 }

@@ -12,7 +12,8 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// A node answers a probe from memory, so this is ample. An election takes about as long.
+// A node answers a probe from memory, so this timeout is generous. It is about as long as an
+// election.
 const probeTimeout = 1500 * time.Millisecond
 
 // view is what a node knows about its cluster. It is empty if the user may not see that.
@@ -46,7 +47,8 @@ func (n *node) probe(ctx context.Context) (view, error) {
 		return view{}, unlessReply(client.Ping(ctx).Err())
 	}
 
-	// After READONLY, the slot map also lists the replicas, which can name a dead leader's successor.
+	// After READONLY, the slot map also lists the replicas, which can name a dead leader's
+	// successor.
 	pipeline := client.Pipeline()
 	pipeline.Do(ctx, "READONLY")
 	slots := pipeline.Do(ctx, "CLUSTER", "SLOTS")
@@ -87,7 +89,11 @@ func parseSlots(reply any) view {
 			continue
 		}
 
-		slots := slotRange{first: int(toInt(at(row, 0))), last: int(toInt(at(row, 1))), leader: addresses[0]}
+		slots := slotRange{
+			first:  int(toInt(at(row, 0))),
+			last:   int(toInt(at(row, 1))),
+			leader: addresses[0],
+		}
 		found.ranges = append(found.ranges, slots)
 		found.members = append(found.members, addresses...)
 	}

@@ -43,9 +43,9 @@ type Message struct {
 	// delayed or leased.
 	Unique bool
 	// Replace is like Unique, but replaces a ready or delayed message with the same ID. If that
-	// message is leased, it keeps running and this message is added, so both versions can run at
-	// once unless they share a Group. A message that was pushed with a plain ID is only replaced
-	// within [Settings.Deduplication] (5 minutes by default).
+	// message is leased, it keeps running and this message is added, so both versions can run
+	// concurrently unless they share a Group. A message that was pushed with a plain ID is only
+	// replaced within [Settings.Deduplication] (5 minutes by default).
 	Replace bool
 }
 
@@ -111,7 +111,9 @@ func (q *Queue) Push(ctx context.Context, message Message) (int64, error) {
 	}
 
 	// A plain message uses Q.PUSH, so that a user who may only run that command can push it.
-	args := append(message.optionArgs(), "ID", cmp.Or(message.ID, rand.Text()), "VALUES", string(message.Payload))
+	// A random ID makes retries safe if the message has no ID.
+	id := cmp.Or(message.ID, rand.Text())
+	args := append(message.optionArgs(), "ID", id, "VALUES", string(message.Payload))
 	reply, err := q.client.do(ctx, newRequest(idempotent, "Q.PUSH", q.name, args...))
 	return toInt(at(reply, 0)), wrap(err, "push to", q.name)
 }
@@ -148,11 +150,14 @@ func (q *Queue) PushMany(ctx context.Context, messages []Message) ([]PushResult,
 	failed := map[int]error{}
 	next := 0
 	for next < len(messages) && len(failed) == 0 {
-		chunk := encoded[next:][:chunkLength(encoded[next:], argumentBytes)]
-		reply, requestErr := q.client.do(ctx, newRequest(idempotent, "Q.ADD", q.name, slices.Concat(chunk...)...))
-		for offset := range chunk {
-			var err error
-			if results[next], err = parsePushResult(at(reply, offset), requestErr); err != nil {
+		length := chunkLength(encoded[next:], argumentBytes)
+		args := slices.Concat(encoded[next : next+length]...)
+		reply, requestErr := q.client.do(ctx, newRequest(idempotent, "Q.ADD", q.name, args...))
+
+		for offset := range length {
+			result, err := parsePushResult(at(reply, offset), requestErr)
+			results[next] = result
+			if err != nil {
 				failed[next] = err
 			}
 			next++
@@ -167,7 +172,8 @@ func (q *Queue) PushMany(ctx context.Context, messages []Message) ([]PushResult,
 }
 
 // Remove removes a message that is not leased, and reports whether there was one. If a retry
-// finds no message, the first attempt may have removed it, so Remove fails with [ErrUnknownOutcome].
+// finds no message, the first attempt may have removed it, so Remove fails with
+// [ErrUnknownOutcome].
 func (q *Queue) Remove(ctx context.Context, number int64) (bool, error) {
 	r := newRequest(idempotent, "Q.REMOVE", q.name, number)
 	reply, err := q.client.do(ctx, r)
@@ -308,5 +314,8 @@ func parsePushResult(element any, requestErr error) (PushResult, error) {
 	if err, ok := element.(error); ok {
 		return PushResult{}, classify(err)
 	}
-	return PushResult{Number: toInt(at(element, 0)), Outcome: Outcome(toString(at(element, 1)))}, nil
+
+	number := toInt(at(element, 0))
+	outcome := Outcome(toString(at(element, 1)))
+	return PushResult{Number: number, Outcome: outcome}, nil
 }

@@ -57,7 +57,7 @@ type request struct {
 	retryArgs []any
 	// How long the command blocks in the server.
 	block time.Duration
-	// Replaces replyTimeout if it is not zero.
+	// If this is not zero, it replaces the default reply timeout.
 	replyTimeout time.Duration
 	// Whether the request belongs to a worker or a consumer. Such a request uses a separate pool.
 	background bool
@@ -99,7 +99,8 @@ func (c *Client) doInBackground(ctx context.Context, r *request) (any, error) {
 func (c *Client) send(ctx context.Context, requests ...*request) {
 	var pending []*request
 	for _, r := range requests {
-		if r.err = checkSize(r.args); r.err == nil {
+		r.err = checkSize(r.args)
+		if r.err == nil {
 			pending = append(pending, r)
 		}
 	}
@@ -107,8 +108,15 @@ func (c *Client) send(ctx context.Context, requests ...*request) {
 	backoff := backoffMin
 	for attempts := 1; len(pending) > 0 && ctx.Err() == nil; attempts++ {
 		c.attempt(ctx, pending)
-		pending = slices.DeleteFunc(pending, func(r *request) bool { return !r.shouldRetry(attempts) })
-		if len(pending) == 0 || !pause(ctx, backoff/2+rand.N(backoff/2)) {
+		pending = slices.DeleteFunc(pending, func(r *request) bool {
+			return !r.shouldRetry(attempts)
+		})
+		if len(pending) == 0 {
+			break
+		}
+
+		// The jitter keeps clients from retrying in lockstep.
+		if !pause(ctx, backoff/2+rand.N(backoff/2)) {
 			break
 		}
 		backoff = min(2*backoff, backoffMax)
@@ -119,12 +127,15 @@ func (c *Client) send(ctx context.Context, requests ...*request) {
 		if attempts == 1 && errorCode(first.err) != "MOVED" {
 			level = slog.LevelWarn
 		}
-		c.log().Log(ctx, level, "flin: retrying a command", "command", first.args[0], "error", first.err)
+		c.log().Log(ctx, level, "flin: retrying a command",
+			"command", first.args[0], "error", first.err)
 	}
 
+	// Any request that is still pending has run out of time.
 	for _, r := range pending {
 		r.interrupt(contextError(ctx))
 	}
+
 	for _, r := range requests {
 		r.err = classify(r.err)
 		if r.err != nil && r.uncertain && r.effect != readOnly {
@@ -159,11 +170,17 @@ func (c *Client) attempt(ctx context.Context, requests []*request) {
 
 // record stores the result of an attempt. sent is false if the command cannot have reached a node.
 func (r *request) record(reply any, err error, sent bool) {
+	// If one shard has failed, the other shards may have executed their parts of the command.
 	if err == nil && r.effect == idempotent {
 		err = transientElement(reply)
-		r.uncertain = r.uncertain || err != nil
+		if err != nil {
+			r.uncertain = true
+		}
 	}
-	if code := errorCode(err); err != nil && sent && (code == "" || code == "UNKNOWNOUTCOME") {
+
+	// An error without a code comes from the network, so the node may have executed the command.
+	code := errorCode(err)
+	if err != nil && sent && (code == "" || code == "UNKNOWNOUTCOME") {
 		r.uncertain = true
 	}
 	if errors.Is(err, errNoReply) {
@@ -197,7 +214,8 @@ func (r *request) shouldRetry(attempts int) bool {
 	}
 
 	// An untrusted certificate is a configuration error, unless another node has a better one.
-	if _, untrusted := errors.AsType[*tls.CertificateVerificationError](r.err); untrusted && !r.background {
+	_, untrusted := errors.AsType[*tls.CertificateVerificationError](r.err)
+	if untrusted && !r.background {
 		return attempts < 4
 	}
 	return !isClosed(r.stop)
@@ -248,6 +266,8 @@ func attemptTimeout(requests []*request) time.Duration {
 
 		// The size of the reply is unknown, so repeated timeouts allow for a slower transfer.
 		wait = max(wait, r.block+timeout*time.Duration(min(1+r.timeouts/2, 4)))
+
+		// A large request gets a second per MiB, and half a millisecond per argument.
 		transfer += time.Duration(argumentBytes(r.args)) * time.Second / (1 << 20)
 		transfer += time.Duration(len(r.args)) * time.Millisecond / 2
 	}
@@ -263,9 +283,13 @@ func argumentBytes(args []any) int {
 }
 
 func checkSize(args []any) error {
-	tooLong := func(arg any) bool { return len(toString(arg)) > argumentBytesMax }
-	if argumentBytes(args) > requestBytesMax || slices.ContainsFunc(args, tooLong) {
+	if argumentBytes(args) > requestBytesMax {
 		return errTooLarge
+	}
+	for _, arg := range args {
+		if len(toString(arg)) > argumentBytesMax {
+			return errTooLarge
+		}
 	}
 	return nil
 }

@@ -113,47 +113,62 @@ func (q *Queue) Resume(ctx context.Context) error {
 	return q.Configure(ctx, SettingsUpdate{Paused: new(false)})
 }
 
+// args validates the update, and returns it as arguments of Q.CONFIG.
 func (u SettingsUpdate) args() ([]any, error) {
-	var args []any
-	var invalid []error
-	number := func(name string, value *int) {
-		if value != nil && *value < 0 {
-			invalid = append(invalid, fmt.Errorf("%s must not be negative", name))
-		} else if value != nil {
-			args = append(args, name, *value)
-		}
-	}
-	duration := func(name string, value *time.Duration) {
-		if value != nil && *value < 0 {
-			invalid = append(invalid, fmt.Errorf("%s must not be negative", name))
-		} else if value != nil {
-			args = append(args, name, milliseconds(*value))
-		}
-	}
-	flag := func(name string, value *bool) {
-		if value != nil {
-			args = append(args, name, fromBool(*value))
-		}
-	}
+	var e settingsEncoder
+	e.number("max-deliveries", u.MaxDeliveries)
+	e.duration("retry-delay-ms", u.RetryDelay)
+	e.duration("retry-delay-max-ms", u.RetryDelayMax)
+	e.duration("visibility-ms", u.Visibility)
+	e.duration("timeout-ms", u.Timeout)
+	e.duration("retention-ms", u.Retention)
+	e.duration("dead-retention-ms", u.DeadRetention)
+	e.duration("deduplication-ms", u.Deduplication)
+	e.number("max-length", u.MaxLength)
+	e.flag("drop-oldest", u.DropOldest)
+	e.number("max-leased", u.MaxLeased)
+	e.number("shards", u.Shards)
+	e.flag("paused", u.Paused)
 
-	number("max-deliveries", u.MaxDeliveries)
-	duration("retry-delay-ms", u.RetryDelay)
-	duration("retry-delay-max-ms", u.RetryDelayMax)
-	duration("visibility-ms", u.Visibility)
-	duration("timeout-ms", u.Timeout)
-	duration("retention-ms", u.Retention)
-	duration("dead-retention-ms", u.DeadRetention)
-	duration("deduplication-ms", u.Deduplication)
-	number("max-length", u.MaxLength)
-	flag("drop-oldest", u.DropOldest)
-	number("max-leased", u.MaxLeased)
-	number("shards", u.Shards)
-	flag("paused", u.Paused)
 	if u.Schedule != nil {
-		args = append(args, "schedule", *u.Schedule)
+		e.args = append(e.args, "schedule", *u.Schedule)
 	}
 	if u.SchedulePayload != nil {
-		args = append(args, "schedule-payload", string(u.SchedulePayload))
+		e.args = append(e.args, "schedule-payload", string(u.SchedulePayload))
 	}
-	return args, errors.Join(invalid...)
+	return e.args, errors.Join(e.invalid...)
+}
+
+// settingsEncoder collects the arguments of Q.CONFIG. Its methods skip a value that is nil.
+type settingsEncoder struct {
+	args    []any
+	invalid []error
+}
+
+func (e *settingsEncoder) number(name string, value *int) {
+	if value == nil {
+		return
+	}
+	if *value < 0 {
+		e.invalid = append(e.invalid, fmt.Errorf("%s must not be negative", name))
+		return
+	}
+	e.args = append(e.args, name, *value)
+}
+
+func (e *settingsEncoder) duration(name string, value *time.Duration) {
+	if value == nil {
+		return
+	}
+	if *value < 0 {
+		e.invalid = append(e.invalid, fmt.Errorf("%s must not be negative", name))
+		return
+	}
+	e.args = append(e.args, name, milliseconds(*value))
+}
+
+func (e *settingsEncoder) flag(name string, value *bool) {
+	if value != nil {
+		e.args = append(e.args, name, fromBool(*value))
+	}
 }

@@ -69,21 +69,26 @@ func (m *member) startReader(fields map[string]any, previous *shardReader) *shar
 // revoke stops a reader whose shard no longer belongs to the member.
 func (s *shardReader) revoke() {
 	if !s.givenUp.Swap(true) {
-		s.member.log.Warn("flin: a shard was lost, and its next owner repeats the uncommitted entries", "stream", s.stream)
+		s.member.log.Warn(
+			"flin: a shard was lost, and its next owner repeats the uncommitted entries",
+			"stream", s.stream)
 	}
 	s.end()
 }
 
+// read fetches, handles and commits entries until ctx is done.
 func (s *shardReader) read(ctx context.Context) error {
 	for ctx.Err() == nil {
-		r := newRequest(readOnly, "T.FETCH", s.stream, s.position, "COUNT", entriesPerFetch, "BLOCK", milliseconds(fetchWait))
+		r := newRequest(readOnly, "T.FETCH", s.stream, s.position)
+		r.args = append(r.args, "COUNT", entriesPerFetch, "BLOCK", milliseconds(fetchWait))
 		r.block = fetchWait
 		reply, err := s.member.topic.client.doInBackground(ctx, r)
 		if err != nil {
 			return err
 		}
 
-		for rows := toSlice(reply); len(rows) > 0 && ctx.Err() == nil; {
+		rows := toSlice(reply)
+		for len(rows) > 0 && ctx.Err() == nil {
 			processed, wait := s.process(ctx, rows)
 			rows = rows[processed:]
 			if processed > 0 && ctx.Err() == nil {
@@ -104,7 +109,8 @@ func (s *shardReader) read(ctx context.Context) error {
 func (s *shardReader) process(ctx context.Context, rows []any) (int, time.Duration) {
 	commitAt := time.Now().Add(commitInterval)
 	for index, row := range rows {
-		// The session is checked before ctx, because a heartbeat renews it after ending readers.
+		// A heartbeat ends the readers of lost shards before it renews the session. Checking in the
+		// opposite order ensures that such a reader never relies on the new session.
 		if !s.member.hasSession() {
 			return index, sessionPollInterval
 		}
@@ -113,8 +119,14 @@ func (s *shardReader) process(ctx context.Context, rows []any) (int, time.Durati
 		}
 
 		id := toString(at(row, 0))
-		entry := Entry{Stream: s.stream, ID: id, Key: toString(at(row, 1)), Fields: toStringMap(at(row, 2))}
+		entry := Entry{
+			Stream: s.stream,
+			ID:     id,
+			Key:    toString(at(row, 1)),
+			Fields: toStringMap(at(row, 2)),
+		}
 		entry.Deleted = entry.Key != "" && len(entry.Fields) == 0
+
 		if retryAfter := s.handle(entry); retryAfter > 0 {
 			return index, retryAfter
 		}
@@ -156,6 +168,7 @@ func (s *shardReader) release() {
 	if s.givenUp.Swap(true) {
 		return
 	}
+
 	ctx, cancel := withGrace(m.stop)
 	defer cancel()
 
@@ -166,7 +179,8 @@ func (s *shardReader) release() {
 
 	_, err := m.send(ctx, "T.RELEASE", s.shard, s.generation, s.position)
 	if isTransient(err) {
-		m.log.Warn("flin: a shard could not be released, and its next owner repeats the uncommitted entries", "stream", s.stream, "error", err)
+		m.log.Warn("flin: a shard could not be released, "+
+			"and its next owner repeats the uncommitted entries", "stream", s.stream, "error", err)
 	}
 	m.check(err)
 }

@@ -46,7 +46,8 @@ func watchSignals(log *slog.Logger, stop func()) (restore func()) {
 
 	go func() {
 		if first, ok := <-signals; ok {
-			log.Info("flin: stopping after the work in progress; a second signal exits immediately", "signal", first)
+			log.Info("flin: stopping after the work in progress; a second signal exits immediately",
+				"signal", first)
 			stop()
 		}
 		if second, ok := <-signals; ok {

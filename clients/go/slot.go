@@ -25,7 +25,11 @@ func slotOf(key string) int {
 	for index := range len(key) {
 		crc ^= uint16(key[index]) << 8
 		for range 8 {
-			crc = crc<<1 ^ (crc>>15)*polynomial
+			if crc&0x8000 != 0 {
+				crc = crc<<1 ^ polynomial
+			} else {
+				crc <<= 1
+			}
 		}
 	}
 	return int(crc) % slotCount

@@ -39,11 +39,17 @@ type Entry struct {
 // Create creates the topic if it does not exist.
 func (t *Topic) Create(ctx context.Context, shards int, limits Limits) error {
 	if shards < 1 || limits.MaxLength < 0 || limits.Retention < 0 || limits.MaxBytes < 0 {
-		return wrap(errors.New("shards must be at least 1, and the limits must not be negative"), "create", t.name)
+		err := errors.New("shards must be at least 1, and the limits must not be negative")
+		return wrap(err, "create", t.name)
 	}
 
-	args := []any{shards, "MAX-LENGTH", limits.MaxLength, "RETENTION-MS", milliseconds(limits.Retention)}
-	args = append(args, "MAX-BYTES", limits.MaxBytes, "COMPACT", fromBool(limits.Compact))
+	args := []any{
+		shards,
+		"MAX-LENGTH", limits.MaxLength,
+		"RETENTION-MS", milliseconds(limits.Retention),
+		"MAX-BYTES", limits.MaxBytes,
+		"COMPACT", fromBool(limits.Compact),
+	}
 	_, err := t.client.do(ctx, newRequest(idempotent, "T.CREATE", t.name, args...))
 	return wrap(err, "create", t.name)
 }
@@ -67,10 +73,11 @@ func (t *Topic) DeleteKey(ctx context.Context, key string) error {
 func (t *Topic) PublishMany(ctx context.Context, entries []Entry) error {
 	encoded := make([][]any, len(entries))
 	for index, entry := range entries {
-		var err error
-		if encoded[index], err = entry.args(); err != nil {
+		args, err := entry.args()
+		if err != nil {
 			return wrap(fmt.Errorf("entry %d: %w", index, err), "publish to", t.name)
 		}
+		encoded[index] = args
 	}
 
 	failed := map[int]error{}
@@ -84,10 +91,12 @@ func (t *Topic) PublishMany(ctx context.Context, entries []Entry) error {
 
 func (t *Topic) publishOne(ctx context.Context, entry Entry) error {
 	args, err := entry.args()
-	if err == nil {
-		err = t.publish(ctx, args)[0]
+	if err != nil {
+		return wrap(err, "publish to", t.name)
 	}
-	return wrap(err, "publish to", t.name)
+
+	errs := t.publish(ctx, args)
+	return wrap(errs[0], "publish to", t.name)
 }
 
 func (t *Topic) publish(ctx context.Context, entries ...[]any) []error {
@@ -107,7 +116,8 @@ func (e Entry) args() ([]any, error) {
 	case e.Deleted && (e.Key == "" || len(e.Fields) > 0):
 		return nil, errors.New("a tombstone must have a key and no fields")
 	case !e.Deleted && len(e.Fields) == 0:
-		return nil, errors.New("an entry must have at least one field; use DeleteKey to delete a key")
+		return nil, errors.New(
+			"an entry must have at least one field; use DeleteKey to delete a key")
 	}
 
 	args := []any{"ENTRY", e.Key, len(e.Fields)}
@@ -140,16 +150,19 @@ func (p *producer) flush(ctx context.Context, entries [][]any) []error {
 	p.topic.client.send(ctx, r)
 
 	// A rejected request has added nothing, so halving it isolates the entry that is to blame.
-	rejected := errorCode(r.err) == "ERR" && !r.uncertain && !isTransient(r.err) && !errors.Is(r.err, ErrNoTopic)
-	if half := len(entries) / 2; rejected && half > 0 {
+	rejected := errorCode(r.err) == "ERR" && !r.uncertain && !isTransient(r.err)
+	if rejected && !errors.Is(r.err, ErrNoTopic) && len(entries) > 1 {
+		half := len(entries) / 2
 		errs := p.flush(ctx, entries[:half])
 		return append(errs, p.flush(ctx, entries[half:])...)
 	}
 
 	errs := make([]error, len(entries))
 	for index := range errs {
-		if errs[index] = r.err; r.err == nil {
-			errs[index], _ = at(r.reply, index).(error)
+		if r.err != nil {
+			errs[index] = r.err
+		} else if err, ok := at(r.reply, index).(error); ok {
+			errs[index] = err
 		}
 	}
 	return errs

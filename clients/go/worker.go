@@ -24,8 +24,8 @@ type Job struct {
 	onAcknowledged func()
 }
 
-// MarkAcknowledged tells the worker that you have sent Q.ACK yourself, so that it leaves the message
-// alone.
+// MarkAcknowledged tells the worker that you have sent Q.ACK yourself, so that it leaves the
+// message alone.
 func (j Job) MarkAcknowledged() {
 	if j.onAcknowledged != nil {
 		j.onAcknowledged()
@@ -36,8 +36,8 @@ func (j Job) MarkAcknowledged() {
 type WorkOptions struct {
 	// Concurrency is the maximum number of concurrent jobs. The default is 1.
 	Concurrency int
-	// Lease is how long a crashed worker's jobs wait before they are redelivered. The default is the
-	// queue's [Settings.Visibility]. Leases are renewed, so jobs may run for longer.
+	// Lease is how long a crashed worker's jobs wait before they are redelivered. The default is
+	// the queue's [Settings.Visibility]. Leases are renewed, so jobs may run for longer.
 	Lease time.Duration
 	// Timeout is the time limit of jobs that have none from their message or their queue. By
 	// default, there is no limit.
@@ -56,7 +56,8 @@ var (
 	// ErrLeaseLost means that the job's lease has expired, or that the job was canceled. Another
 	// worker may have received the message.
 	ErrLeaseLost = errors.New("flin: the lease of the job has ended")
-	// ErrTimeLimit means that the job has exceeded its time limit, which counts as a failed attempt.
+	// ErrTimeLimit means that the job has exceeded its time limit, which counts as a failed
+	// attempt.
 	ErrTimeLimit = errors.New("flin: the job has exceeded its time limit")
 	// ErrShutdown means that the job did not finish within [WorkOptions.ShutdownTimeout].
 	ErrShutdown = errors.New("flin: the worker shut down before the job finished")
@@ -69,7 +70,11 @@ var (
 // When ctx is done, or on SIGTERM or SIGINT, Work starts no more jobs, finishes the running jobs
 // and returns nil. A second signal ends the process. A handler learns of the shutdown through
 // [Stopping]. Its context is only canceled with [ErrLeaseLost], [ErrTimeLimit] or [ErrShutdown].
-func (q *Queue) Work(ctx context.Context, options WorkOptions, handle func(context.Context, Job) error) error {
+func (q *Queue) Work(
+	ctx context.Context,
+	options WorkOptions,
+	handle func(context.Context, Job) error,
+) error {
 	switch {
 	case options.Concurrency < 0 || (options.Lease != 0 && options.Lease < leaseMin):
 		return errors.New("flin: Concurrency must be at least 1, and Lease at least a second")
@@ -83,7 +88,8 @@ func (q *Queue) Work(ctx context.Context, options WorkOptions, handle func(conte
 	stop, requestStop := context.WithCancel(ctx)
 	defer requestStop()
 	if !options.IgnoreSignals {
-		defer watchSignals(log, requestStop)()
+		restoreSignals := watchSignals(log, requestStop)
+		defer restoreSignals()
 	}
 
 	w := &worker{
@@ -120,16 +126,17 @@ type worker struct {
 	options WorkOptions
 	handle  func(context.Context, Job) error
 	log     *slog.Logger
-	// Done once the worker has been asked to stop.
+	// This context is done once the worker has been asked to stop.
 	stop context.Context
-	// Closed when the shutdown timeout has elapsed.
+	// This channel is closed when the shutdown timeout has elapsed.
 	overdue chan struct{}
 
 	jobs   sync.WaitGroup
 	leases *leaseKeeper
 	acks   batcher[string]
 
-	// These identify a take, so that its retry recovers the messages of a lost reply.
+	// The name and the sequence number identify a take, so that a retry can recover the messages
+	// of a lost reply.
 	name     string
 	sequence int64
 }
@@ -141,11 +148,13 @@ func (w *worker) enforceShutdownTimeout(alive context.Context) {
 	}
 }
 
+// takeUntilStopped takes a message for each free slot, and runs each job in its own goroutine.
 func (w *worker) takeUntilStopped() error {
 	free := cmp.Or(w.options.Concurrency, 1)
 	finished := make(chan struct{}, free)
 	wait := takeWaitMax
 	for w.stop.Err() == nil {
+		// Collect the slots of all finished jobs first, so that one take can fill them.
 		if free <= 0 || len(finished) > 0 {
 			select {
 			case <-finished:
@@ -178,8 +187,8 @@ func (w *worker) takeUntilStopped() error {
 	return nil
 }
 
-// take leases up to count messages. After a stop, it still waits for the reply, so that the messages
-// can be returned instead of waiting for their leases to expire.
+// take leases up to count messages. After a stop, it still waits for the reply, so that the
+// messages can be returned instead of waiting for their leases to expire.
 func (w *worker) take(count int, wait time.Duration) ([]delivery, error) {
 	r := newRequest(idempotent, "Q.TAKE", w.queue.name, "COUNT", count)
 	if w.options.Lease != 0 {
@@ -200,21 +209,30 @@ func (w *worker) take(count int, wait time.Duration) ([]delivery, error) {
 
 	var deliveries []delivery
 	for _, row := range toSlice(reply) {
-		d := delivery{job: Job{
-			ID:         toInt(at(row, 0)),
-			Receipt:    toString(at(row, 1)),
-			Payload:    []byte(toString(at(row, 2))),
-			Deliveries: toInt(at(row, 3)),
-			Headers:    toStringMap(at(row, 4)),
-		}}
-		d.lease = w.leases.track(d.job.Receipt, toDuration(at(row, 5)), r.sentAt)
-		if timeout := toDuration(at(row, 6)); timeout > 0 {
-			d.deadline = time.Now().Add(timeout)
-			d.earliestDeadline = r.sentAt.Add(timeout)
-		}
-		deliveries = append(deliveries, d)
+		deliveries = append(deliveries, w.accept(row, r.sentAt))
 	}
 	return deliveries, nil
+}
+
+// accept parses one row of the reply to a take that was sent at sentAt, and starts to renew the
+// job's lease.
+func (w *worker) accept(row any, sentAt time.Time) delivery {
+	job := Job{
+		ID:         toInt(at(row, 0)),
+		Receipt:    toString(at(row, 1)),
+		Payload:    []byte(toString(at(row, 2))),
+		Deliveries: toInt(at(row, 3)),
+		Headers:    toStringMap(at(row, 4)),
+	}
+	leaseDuration := toDuration(at(row, 5))
+	timeout := toDuration(at(row, 6))
+
+	d := delivery{job: job, lease: w.leases.track(job.Receipt, leaseDuration, sentAt)}
+	if timeout > 0 {
+		d.deadline = time.Now().Add(timeout)
+		d.earliestDeadline = sentAt.Add(timeout)
+	}
+	return d
 }
 
 func (w *worker) flushAcks(ctx context.Context, receipts []string) []error {
@@ -222,7 +240,8 @@ func (w *worker) flushAcks(ctx context.Context, receipts []string) []error {
 	reply, err := w.queue.client.doInBackground(ctx, r)
 
 	// After a retry, the first attempt may have acknowledged the missing jobs.
-	if missing := len(receipts) - int(toInt(reply)); err == nil && missing > 0 && !r.uncertain {
+	missing := len(receipts) - int(toInt(reply))
+	if err == nil && missing > 0 && !r.uncertain {
 		w.log.Warn("flin: finished jobs were no longer leased, and may run again", "jobs", missing)
 	}
 	return slices.Repeat([]error{err}, len(receipts))
