@@ -58,7 +58,11 @@ def produce() -> None:
 
 def publish() -> None:
     with ThreadPoolExecutor(64) as threads:
-        list(threads.map(lambda number: topic.publish("", {"number": number}), range(int(options["count"]))))
+        list(
+            threads.map(
+                lambda number: topic.publish("", {"number": number}), range(int(options["count"]))
+            )
+        )
 
 
 def compact() -> None:

@@ -9,7 +9,9 @@ from conformance_shared import POLL_SECONDS, name, note, options, role, seconds
 
 import flin.asyncio
 
-client = flin.asyncio.Client.from_url(os.environ["FLIN_URL"], timeout=seconds("call_timeout_ms") or 30)
+client = flin.asyncio.Client.from_url(
+    os.environ["FLIN_URL"], timeout=seconds("call_timeout_ms") or 30
+)
 queue = client.queue(name)
 topic = client.topic(f"{name}-events")
 
@@ -61,7 +63,9 @@ async def produce() -> None:
 
 
 async def publish() -> None:
-    await asyncio.gather(*(topic.publish("", {"number": number}) for number in range(int(options["count"]))))
+    await asyncio.gather(
+        *(topic.publish("", {"number": number}) for number in range(int(options["count"])))
+    )
 
 
 async def compact() -> None:

@@ -42,12 +42,16 @@ def loop() -> Iterator[asyncio.AbstractEventLoop]:
 
 
 @pytest.fixture(params=["blocking", "asyncio"])
-def connect(request: pytest.FixtureRequest, loop: asyncio.AbstractEventLoop) -> Iterator[Callable[..., Any]]:
+def connect(
+    request: pytest.FixtureRequest, loop: asyncio.AbstractEventLoop
+) -> Iterator[Callable[..., Any]]:
     """Connects with each interface in turn."""
     clients = []
 
     def connect(url: Any = URL, *, cluster: bool = False, **options: Any) -> Any:
-        package, library = (flin, redis) if request.param == "blocking" else (flin.asyncio, redis.asyncio)
+        package, library = (
+            (flin, redis) if request.param == "blocking" else (flin.asyncio, redis.asyncio)
+        )
         if cluster:
             client = package.Client(library.RedisCluster.from_url(url, **options))
         else:

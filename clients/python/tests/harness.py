@@ -120,7 +120,9 @@ class Relay:
             in_background(self._forward_requests, client, node, doomed)
             in_background(self._forward_replies, client, node, doomed)
 
-    def _forward_requests(self, client: socket.socket, node: socket.socket, doomed: threading.Event) -> None:
+    def _forward_requests(
+        self, client: socket.socket, node: socket.socket, doomed: threading.Event
+    ) -> None:
         while data := client.recv(1 << 20):
             self.requests.append(data)
             if self.lose_reply_to is not None and self.lose_reply_to in data:
@@ -132,7 +134,9 @@ class Relay:
             elif not self.silent:
                 node.sendall(data)
 
-    def _forward_replies(self, client: socket.socket, node: socket.socket, doomed: threading.Event) -> None:
+    def _forward_replies(
+        self, client: socket.socket, node: socket.socket, doomed: threading.Event
+    ) -> None:
         while data := node.recv(1 << 20):
             if doomed.is_set():
                 client.shutdown(socket.SHUT_RDWR)

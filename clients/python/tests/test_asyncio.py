@@ -17,11 +17,15 @@ def test_concurrent_publications_share_requests_and_survive_a_lost_reply(
         async with flin.asyncio.Client.from_url(relay.url) as client:
             await client.topic(name).create(1)
             relay.lose_reply_to = b"T.MPUBLISH"
-            await asyncio.gather(*(client.topic(name).publish("a", {"n": number}) for number in range(1500)))
+            await asyncio.gather(
+                *(client.topic(name).publish("a", {"n": number}) for number in range(1500))
+            )
 
     asyncio.run(main())
 
-    assert [int(fields[b"n"]) for _, fields in node("XRANGE", f"{name}[0]", "-", "+")] == list(range(1500))
+    assert [int(fields[b"n"]) for _, fields in node("XRANGE", f"{name}[0]", "-", "+")] == list(
+        range(1500)
+    )
     assert relay.count(b"T.MPUBLISH") == 3
 
 
@@ -37,7 +41,11 @@ def test_rejected_entry_does_not_fail_its_neighbours(
             calls = [topic.publish(key, {"n": 1}) for key in ("a", "poison", "b")]
             return await asyncio.gather(*calls, return_exceptions=True)
 
-    assert [type(result) for result in asyncio.run(main())] == [type(None), redis.ResponseError, type(None)]
+    assert [type(result) for result in asyncio.run(main())] == [
+        type(None),
+        redis.ResponseError,
+        type(None),
+    ]
     assert node("XLEN", f"{name}[0]") == 2
 
 

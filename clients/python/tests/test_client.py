@@ -78,7 +78,9 @@ def test_client_follows_a_redirect(name: str, connect: Callable[..., Any], relay
     assert (relay.count(b"Q.PUSH"), queue.lengths().ready) == (1, 2)
 
 
-def test_close_stops_a_worker_and_rejects_later_calls(name: str, connect: Callable[..., Any]) -> None:
+def test_close_stops_a_worker_and_rejects_later_calls(
+    name: str, connect: Callable[..., Any]
+) -> None:
     client = connect()
     queue = client.queue(name)
     jobs: list[flin.Job] = []

@@ -23,8 +23,10 @@ async def main():
         print("started")
         await job.stopping.wait()
     before = signal.getsignal(signal.SIGINT)
-    await asyncio.gather(client.queue(name).work(handle), client.topic(name + "-events").consume("g", handle))
-    assert signal.getsignal(signal.SIGINT) is before and signal.getsignal(signal.SIGTERM) is signal.SIG_DFL
+    consumer = client.topic(name + "-events").consume("g", handle)
+    await asyncio.gather(client.queue(name).work(handle), consumer)
+    assert signal.getsignal(signal.SIGINT) is before
+    assert signal.getsignal(signal.SIGTERM) is signal.SIG_DFL
 asyncio.run(main())
 """
 
@@ -103,7 +105,8 @@ SERVERS = {
     "FastAPI with a task": "uvicorn fastapi_task:app --fd {fd}",
     "FastAPI with a thread": "uvicorn fastapi_thread:app --fd {fd}",
     "gunicorn with preloading": (
-        "gunicorn preloaded:app --preload --workers 3 --config preloaded_hooks.py --no-control-socket --bind fd://{fd}"
+        "gunicorn preloaded:app --preload --workers 3 --config preloaded_hooks.py "
+        "--no-control-socket --bind fd://{fd}"
     ),
 }
 

@@ -12,11 +12,15 @@ import flin
 
 def test_push_options_reach_the_message(queue: flin.Queue) -> None:
     delay = timedelta(hours=1)
-    number = queue.push(b"\0\xff", id="a", group="ada", priority=7, delay=delay, headers={"from": "eve"})
+    number = queue.push(
+        b"\0\xff", id="a", group="ada", priority=7, delay=delay, headers={"from": "eve"}
+    )
 
     found = queue.find("a")
     assert found is not None and found.until is not None
-    assert found == flin.MessageInfo(number, "delayed", b"\0\xff", {b"from": b"eve"}, 7, 0, found.until, None)
+    assert found == flin.MessageInfo(
+        number, "delayed", b"\0\xff", {b"from": b"eve"}, 7, 0, found.until, None
+    )
 
 
 def test_negative_delay_means_now_and_null_ids_are_distinct(queue: flin.Queue) -> None:
@@ -43,7 +47,12 @@ def test_settings_round_trip_in_seconds(queue: flin.Queue) -> None:
     queue.pause()
 
     settings = queue.settings()
-    assert (settings.retry_delay, settings.max_leased, settings.paused, settings.timeout) == (1.5, 3, True, 0)
+    assert (settings.retry_delay, settings.max_leased, settings.paused, settings.timeout) == (
+        1.5,
+        3,
+        True,
+        0,
+    )
     assert (settings.schedule, settings.schedule_payload) == ("@yearly", b"\xff")
 
     queue.resume()
@@ -67,7 +76,9 @@ def test_push_many_says_which_messages_did_not_fit(queue: flin.Queue) -> None:
     assert kinds == [flin.PushResult] * 2 + [redis.ResponseError] * 998 + [type(None)]
 
 
-def test_lost_replies_add_nothing_twice(name: str, connect: Callable[..., Any], relay: Relay) -> None:
+def test_lost_replies_add_nothing_twice(
+    name: str, connect: Callable[..., Any], relay: Relay
+) -> None:
     queue = connect(relay.url).queue(name)
 
     relay.lose_reply_to = b"Q.PUSH"

@@ -21,7 +21,11 @@ def test_consumer_sees_keys_and_deletions(topic: flin.Topic) -> None:
         eventually(lambda: len(entries) == 3)
 
     seen = [(entry.key, entry.fields, entry.deleted) for entry in entries]
-    assert seen == [(b"gold", {b"eur": b"71"}, False), (None, {b"a": b"1"}, False), (b"silver", {}, True)]
+    assert seen == [
+        (b"gold", {b"eur": b"71"}, False),
+        (None, {b"a": b"1"}, False),
+        (b"silver", {}, True),
+    ]
 
 
 def test_publish_fails_and_a_consumer_waits_until_the_topic_exists(
@@ -74,7 +78,9 @@ def test_permanent_failure_skips_the_entry_but_a_returned_error_repeats_it(
         eventually(lambda: not results)
 
     assert keys == [b"a", b"b", b"b"]
-    assert [record.levelname for record in caplog.records if "skipped" in record.message] == ["ERROR"]
+    assert [record.levelname for record in caplog.records if "skipped" in record.message] == [
+        "ERROR"
+    ]
 
 
 def test_latest_includes_all_entries_of_a_topic_that_the_consumer_waited_for(
@@ -115,7 +121,9 @@ def test_first_entry_of_a_recreated_topic_is_handled_once(
     entries: list[flin.Entry] = []
 
     def is_fetch_blocked() -> bool:
-        return any(each["addr"] in relay.addresses and "b" in each["flags"] for each in node("CLIENT LIST"))
+        return any(
+            each["addr"] in relay.addresses and "b" in each["flags"] for each in node("CLIENT LIST")
+        )
 
     with Running(topic.consume, "billing", entries.append):
         eventually(is_fetch_blocked)
@@ -189,7 +197,9 @@ def test_blocking_consumer_never_commits_a_coroutine_that_did_not_run(name: str)
         topic.publish("ada", {"n": 1})
 
         with pytest.raises(TypeError, match=r"flin\.asyncio"):
-            Running(topic.consume, "billing", lambda entry: bill(entry)).result.result(PATIENCE_SECONDS)
+            Running(topic.consume, "billing", lambda entry: bill(entry)).result.result(
+                PATIENCE_SECONDS
+            )
 
         entries: list[flin.Entry] = []
         with Running(topic.consume, "billing", entries.append):

@@ -60,7 +60,9 @@ def test_rejected_postponement_is_logged_and_uses_an_attempt(
     queue = connect(relay.url).queue(name)
     queue.configure(max_deliveries=1)
     queue.push("job")
-    relay.reject = lambda request: b"-ERR this needs version 0.5.0\r\n" if b"POSTPONE" in request else None
+    relay.reject = lambda request: (
+        b"-ERR this needs version 0.5.0\r\n" if b"POSTPONE" in request else None
+    )
 
     with Running(queue.work, lambda _: flin.RetryAfter(3600)):
         eventually(lambda: queue.lengths().dead)
@@ -118,7 +120,9 @@ def test_lease_of_the_queue_is_renewed_and_only_a_cancelled_job_loses_it(
     queue.push_many(flin.Message(kind, id=kind) for kind in ("kept", "cancelled"))
     jobs: dict[bytes, flin.Job] = {}
 
-    with Running(queue.work, lambda job: (jobs.setdefault(job.payload, job), gate.wait()), concurrency=2):
+    with Running(
+        queue.work, lambda job: (jobs.setdefault(job.payload, job), gate.wait()), concurrency=2
+    ):
         eventually(lambda: len(jobs) == 2)
         queue.cancel("cancelled")
         eventually(jobs[b"cancelled"].lost.is_set)
@@ -129,7 +133,9 @@ def test_lease_of_the_queue_is_renewed_and_only_a_cancelled_job_loses_it(
     assert relay.count(b"VISIBLE") == 0
 
 
-def test_cut_off_worker_declares_its_lease_lost(name: str, connect: Callable[..., Any], relay: Relay) -> None:
+def test_cut_off_worker_declares_its_lease_lost(
+    name: str, connect: Callable[..., Any], relay: Relay
+) -> None:
     queue = connect(relay.url).queue(name)
     queue.push("job")
     jobs: list[flin.Job] = []
@@ -174,14 +180,18 @@ def test_time_limit_of_a_job_tells_the_handler(queue: flin.Queue) -> None:
     assert jobs[0].lost_reason == "timeout"
 
 
-def test_handler_that_ignores_its_time_limit_loses_its_slot(name: str, gate: threading.Event) -> None:
+def test_handler_that_ignores_its_time_limit_loses_its_slot(
+    name: str, gate: threading.Event
+) -> None:
     with flin.Client.from_url(URL) as client:
         queue = client.queue(name)
         queue.configure(max_deliveries=1)
         queue.push_many([flin.Message("hangs", id="a"), "next"])
 
         with Running(queue.work, lambda job: job.payload == b"hangs" and gate.wait(), timeout=0.3):
-            eventually(lambda: queue.lengths() == flin.Lengths(ready=0, leased=0, delayed=0, dead=1))
+            eventually(
+                lambda: queue.lengths() == flin.Lengths(ready=0, leased=0, delayed=0, dead=1)
+            )
 
         assert "time limit" in queue.find("a").reason
 
@@ -196,7 +206,9 @@ def test_stop_is_announced_and_lets_the_job_finish(queue: flin.Queue) -> None:
     assert (jobs[0].lost.is_set(), queue.lengths()) == (False, EMPTY)
 
 
-def test_shutdown_timeout_gives_back_a_job_that_hangs(queue: flin.Queue, gate: threading.Event) -> None:
+def test_shutdown_timeout_gives_back_a_job_that_hangs(
+    queue: flin.Queue, gate: threading.Event
+) -> None:
     queue.configure(max_deliveries=1)
     queue.push("job")
     jobs: list[flin.Job] = []
@@ -223,7 +235,9 @@ def test_job_that_arrives_after_a_stop_is_not_started(
     assert (jobs, queue.lengths().ready) == ([], 1)
 
 
-def test_worker_stops_without_a_cluster(name: str, connect: Callable[..., Any], relay: Relay) -> None:
+def test_worker_stops_without_a_cluster(
+    name: str, connect: Callable[..., Any], relay: Relay
+) -> None:
     relay.reject = lambda request: b"-CLUSTERDOWN no leader\r\n" if b"Q.TAKE" in request else None
 
     with Running(connect(relay.url).queue(name).work, print) as worker:

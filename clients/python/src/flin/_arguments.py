@@ -90,7 +90,9 @@ def flag(what: str, value: object) -> bool:
     return value
 
 
-def seconds(what: str, value: object, minimum: float = 0, maximum: float = DURATION_SECONDS_MAX) -> float:
+def seconds(
+    what: str, value: object, minimum: float = 0, maximum: float = DURATION_SECONDS_MAX
+) -> float:
     if isinstance(value, timedelta):
         value = value.total_seconds()
     if isinstance(value, bool) or not isinstance(value, Real | Decimal):
@@ -109,7 +111,9 @@ def seconds(what: str, value: object, minimum: float = 0, maximum: float = DURAT
 def milliseconds(what: str, value: object) -> int:
     """Converts a duration. A positive one never rounds to 0, which would mean "no limit"."""
     number = seconds(what, value)
-    return max(round(number * 1000), 1) if number else 0
+    if number == 0:
+        return 0
+    return max(round(number * 1000), 1)
 
 
 def delay_milliseconds(value: object) -> int:
@@ -131,7 +135,11 @@ def size(words: Iterable[Word]) -> int:
 
 def within_limit(what: str, words: Words) -> Words:
     """Returns the words of a message or an entry, provided that they fit into one request."""
-    total = sum(WORD_OVERHEAD_BYTES + (0 if isinstance(word, int) else len(word)) for word in words)
+    total = WORD_OVERHEAD_BYTES * len(words)
+    for word in words:
+        if not isinstance(word, int):
+            total += len(word)
+
     if total > REQUEST_BYTES_MAX:
         raise ValueError(f"{what} has {total} bytes, but the limit is 32 MiB")
     return words

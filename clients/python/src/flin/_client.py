@@ -52,7 +52,9 @@ class Client(BaseClient):
 
     def topic(self, name: str) -> Topic:
         """Returns the topic with this name, which has to be created before it is published to."""
-        return self._topics.get(name) or self._topics.setdefault(name, Topic(self._connection, name))
+        return self._topics.get(name) or self._topics.setdefault(
+            name, Topic(self._connection, name)
+        )
 
     def close(self) -> None:
         """Closes the connections, and asks running workers and consumers to stop.
@@ -86,7 +88,7 @@ class Queue:
         return run(self._commands.push(Message(payload, **options)))
 
     def add(self, payload: Data, **options: Unpack[MessageOptions]) -> PushResult:
-        """Like `push`, but also says whether the message was added, a duplicate or a replacement."""
+        """Like `push`, but also says whether the message was a duplicate or replaced another."""
         return run(self._commands.add(Message(payload, **options)))
 
     def push_many(self, messages: Iterable[Message | Data]) -> list[PushResult]:
@@ -158,7 +160,8 @@ class Queue:
 
         On SIGTERM or SIGINT, or when `stop` is set, the method finishes the running jobs and
         returns. After `shutdown_timeout`, it gives them back instead. A second signal ends the
-        process. Signals are left alone if `signals` is False, and by default also if `stop` is given.
+        process. The worker does not handle signals if `signals` is False, or if `stop` is given
+        and `signals` is not True.
         """
         options = StopOptions(stop, signals, shutdown_timeout)
         run(Worker(self._commands, Job, handle, concurrency, lease, timeout, options).run())

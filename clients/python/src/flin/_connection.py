@@ -20,7 +20,7 @@ TIMEOUT_SECONDS = 30.0
 ATTEMPT_SECONDS = 3.0
 """How long one attempt waits for a reply, beyond the time that the command blocks."""
 SLOW_BYTES_PER_SECOND = 2 << 20
-"""The rate at which a large request is given additional time."""
+"""A large request gets extra time, on the assumption that it is sent at this rate."""
 PAUSE_SECONDS_MAX = 0.4
 WARNING_INTERVAL_SECONDS = 5.0
 CONCURRENT_CALLS_MAX = 32
@@ -45,11 +45,14 @@ class Command:
     blocks: float = 0
     """The number of seconds for which the server may hold the command."""
     retry_arguments: Sequence[Word] = ()
-    """Appended once an attempt has ended with an unknown outcome."""
+    """The arguments to append once an attempt has ended with an unknown outcome."""
     retried: bool = False
 
     def words(self) -> Words:
-        return [self.name, self.key, *self.arguments, *(self.retry_arguments if self.retried else ())]
+        words: Words = [self.name, self.key, *self.arguments]
+        if self.retried:
+            words += self.retry_arguments
+        return words
 
 
 class Connection:
@@ -80,7 +83,8 @@ class Connection:
 
     def add_seeds(self, clients: Sequence[Any]) -> None:
         """Adds nodes to fall back on. This has no effect after the first command."""
-        self._seeds = self._seeds + [seed for client in clients for seed in seeds_of(client)]
+        for client in clients:
+            self._seeds = self._seeds + seeds_of(client)
 
     def check_open(self) -> None:
         if self.closed:
@@ -114,11 +118,15 @@ class Connection:
         patience = ATTEMPT_SECONDS + size(command.arguments) / SLOW_BYTES_PER_SECOND
         pause = 0.0
         timeouts = 0
+
         while True:
             node = router.route(command.key)
             sent_at = time.monotonic()
-            # Repeated timeouts may be caused by a slow link, which a fixed limit would never overcome.
-            attempt_ends = min(sent_at + command.blocks + patience * min(1 + timeouts // 3, 4), deadline)
+
+            # Repeated timeouts may be caused by a slow link, so the limit grows after every third.
+            reply_timeout = patience * min(1 + timeouts // 3, 4)
+            attempt_ends = min(sent_at + command.blocks + reply_timeout, deadline)
+
             try:
                 if router.needs_discovery:
                     slots = await self._attempt(router, node, ["CLUSTER", "SLOTS"], attempt_ends)
@@ -128,9 +136,12 @@ class Connection:
             except exceptions.RedisError as error:
                 if not is_transient(error):
                     raise
+
+                # After a redirect, the command has certainly not been executed.
                 if not router.follow(command.key, error, node):
                     command.retried = True
-                    timeouts += isinstance(error, exceptions.TimeoutError)
+                    if isinstance(error, exceptions.TimeoutError):
+                        timeouts += 1
                     await self._avoid(router, node, command, error)
 
                 if give_up() or time.monotonic() + pause >= deadline:
@@ -150,7 +161,9 @@ class Connection:
 
         reusable = False
         try:
-            value = await self.runtime.exchange(socket, words, max(deadline - time.monotonic(), 0.001))
+            value = await self.runtime.exchange(
+                socket, words, max(deadline - time.monotonic(), 0.001)
+            )
             reusable = True
             return value
         except exceptions.ResponseError as error:
@@ -166,6 +179,7 @@ class Connection:
                 await self.runtime.disconnect(socket)
 
     async def _avoid(self, router: Router, node: Node, command: Command, error: Exception) -> None:
+        """Logs a failed attempt, and sends later commands to another node."""
         # An outage fails every command in flight, and one warning is enough for all of them.
         level = logging.DEBUG
         if time.monotonic() - self._warned_at > WARNING_INTERVAL_SECONDS:
@@ -181,4 +195,6 @@ class Connection:
 
 def as_dict(reply: Any) -> dict[bytes, Any]:
     """Converts a RESP3 map, or a list of alternating names and values, to a dict."""
-    return reply if isinstance(reply, dict) else dict(zip(reply[::2], reply[1::2], strict=True))
+    if isinstance(reply, dict):
+        return reply
+    return dict(zip(reply[::2], reply[1::2], strict=True))

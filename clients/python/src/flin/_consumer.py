@@ -18,7 +18,15 @@ from redis import RedisError
 
 from ._arguments import Duration, Words, seconds, wrong_type
 from ._connection import Command, Reply, as_dict
-from ._errors import HandlerError, Permanent, RetryAfter, find_verdict, is_missing_topic, is_transient, log
+from ._errors import (
+    HandlerError,
+    Permanent,
+    RetryAfter,
+    find_verdict,
+    is_missing_topic,
+    is_transient,
+    log,
+)
 from ._runtime import Event
 from ._service import POLL_SECONDS, Service, StopOptions
 from ._topic import TopicCommands
@@ -49,7 +57,7 @@ class Entry:
 
 
 @dataclass(eq=False)
-class Share:
+class Assignment:
     """The state of a shard while this member owns it."""
 
     shard: int
@@ -67,6 +75,8 @@ class Share:
 
 
 class Consumer(Service):
+    """One call to `Topic.consume`."""
+
     def __init__(
         self,
         topic: TopicCommands,
@@ -83,9 +93,9 @@ class Consumer(Service):
         self._session = seconds("session", session, 1, SESSION_SECONDS_MAX)
         self._start_words = start_words(start)
 
-        # A finished share is kept while the group still lists it, because a T.JOIN reply may
-        # predate the share's release.
-        self._shares: dict[tuple[int, int], Share] = {}
+        # The keys are pairs of shard and generation. A finished assignment is kept while the group
+        # still lists it, because a T.JOIN reply may predate the assignment's release.
+        self._assignments: dict[tuple[int, int], Assignment] = {}
         self._session_ends = -math.inf
         self._heartbeat_due = self._runtime.event()
         self._awaits_topic = False
@@ -97,13 +107,14 @@ class Consumer(Service):
     # Membership
 
     async def _main(self) -> None:
+        interval = min(HEARTBEAT_SECONDS, self._session / 4)
         try:
             while not self._leaving and not self._ended:
                 self._heartbeat_due.clear()
                 if self._stopping.is_set():
                     await self._drain()
                 await self._join()
-                await self._runtime.wait(self._heartbeat_due, min(HEARTBEAT_SECONDS, self._session / 4))
+                await self._runtime.wait(self._heartbeat_due, interval)
 
             await self._leave()
         finally:
@@ -123,7 +134,10 @@ class Consumer(Service):
         except RedisError as error:
             if is_missing_topic(error):
                 if not self._awaits_topic:
-                    log.warning("the topic %s does not exist; waiting for it to be created", self._topic.name)
+                    log.warning(
+                        "the topic %s does not exist; waiting for it to be created",
+                        self._topic.name,
+                    )
                 self._awaits_topic = True
                 self._assign([], -math.inf)
 
@@ -137,44 +151,55 @@ class Consumer(Service):
         self._awaits_topic = False
         self._assign(reply.value, reply.sent_at + self._session)
 
-    def _assign(self, assignments: list[Any], session_ends: float) -> None:
-        listed = {(fields[b"shard"], fields[b"generation"]): fields for fields in map(as_dict, assignments)}
+    def _assign(self, rows: list[Any], session_ends: float) -> None:
+        """Updates the assignments to match the reply to a heartbeat."""
+        listed = {}
+        for row in rows:
+            fields = as_dict(row)
+            listed[fields[b"shard"], fields[b"generation"]] = fields
+
         with self._lock:
-            for key, share in list(self._shares.items()):
+            for key, assignment in list(self._assignments.items()):
                 if key not in listed:
-                    self._lose(share)
-                    if not share.handling:
-                        del self._shares[key]
+                    self._lose(assignment)
+                    if not assignment.handling:
+                        del self._assignments[key]
 
             for key, fields in listed.items():
-                if key not in self._shares:
-                    position = fields[b"position"].decode()
-                    self._shares[key] = Share(
-                        key[0], fields[b"stream"], key[1], position, self._runtime.event()
+                if key not in self._assignments:
+                    self._assignments[key] = Assignment(
+                        shard=fields[b"shard"],
+                        stream=fields[b"stream"],
+                        generation=fields[b"generation"],
+                        position=fields[b"position"].decode(),
+                        ending=self._runtime.event(),
                     )
+
+                # Another member is waiting for this shard.
                 if fields[b"wanted"]:
-                    self._shares[key].ending.set()
+                    self._assignments[key].ending.set()
 
             self._session_ends = session_ends
         self._changed.set()
 
-    def _lose(self, share: Share) -> None:
+    def _lose(self, assignment: Assignment) -> None:
         with self._lock:
-            if share.owned and not share.releasing:
+            if assignment.owned and not assignment.releasing:
                 log.warning(
-                    "%s has lost shard %d, whose next owner repeats the entries since the last commit",
+                    "%s has lost shard %d, whose next owner repeats the entries "
+                    "since the last commit",
                     self._label,
-                    share.shard,
+                    assignment.shard,
                 )
-            share.owned = False
-            share.ending.set()
+            assignment.owned = False
+            assignment.ending.set()
 
     async def _drain(self) -> None:
         """Keeps the group from assigning released shards to this member again."""
         try:
             await self._send_membership("T.DRAIN", [])
         except RedisError as error:
-            # If the command is rejected, for example because the topic is gone, the stop goes ahead.
+            # The stop continues if the command is rejected, for example because the topic is gone.
             if is_transient(error):
                 return
         self._drained = True
@@ -196,20 +221,23 @@ class Consumer(Service):
             self._heartbeat_due.set()
 
         # A shard can come back while a handler from its previous assignment is still running.
-        busy = {share.shard for share in self._shares.values() if share.handling}
-        finished = []
-        for share in self._shares.values():
-            if stopping:
-                share.ending.set()
-            if not share.ending.is_set():
-                if share.cancel is None and share.shard not in busy:
-                    share.cancel = self._handlers.spawn(self._guard(self._read(share)))
-            elif share.owned and not share.handling and not share.releasing:
-                finished.append(share)
+        busy = {each.shard for each in self._assignments.values() if each.handling}
 
+        # Start the readers of new assignments, and collect the assignments that have ended.
+        finished = []
+        for assignment in self._assignments.values():
+            if stopping:
+                assignment.ending.set()
+            if not assignment.ending.is_set():
+                if assignment.cancel is None and assignment.shard not in busy:
+                    assignment.cancel = self._handlers.spawn(self._guard(self._read(assignment)))
+            elif assignment.owned and not assignment.handling and not assignment.releasing:
+                finished.append(assignment)
+
+        # Before T.DRAIN, the group could assign a released shard to this member again.
         if finished and (self._drained or not stopping):
-            for share in finished:
-                share.releasing = True
+            for assignment in finished:
+                assignment.releasing = True
             self._spawn(self._release(finished))
 
         if stopping and not self._leaving and not self._holds_shards():
@@ -217,81 +245,87 @@ class Consumer(Service):
             self._heartbeat_due.set()
         return math.inf
 
-    async def _release(self, shares: list[Share]) -> None:
+    async def _release(self, assignments: list[Assignment]) -> None:
         try:
-            await self._report(self._positions("T.RELEASE", shares))
+            await self._report(self._positions("T.RELEASE", assignments))
         except RedisError as error:
             if is_transient(error):
                 # The supervisor tries again, because the heartbeats would keep the shards forever.
-                for share in shares:
-                    share.releasing = False
+                for assignment in assignments:
+                    assignment.releasing = False
                 return
             if not is_gone(error):
                 self._fail(error)
 
-        for share in shares:
-            share.owned = False
+        for assignment in assignments:
+            assignment.owned = False
 
     def _abort(self) -> None:
-        for share in self._shares.values():
-            share.ending.set()
-            if share.handling and share.cancel is not None:
-                log.warning("%s gives up on an unfinished entry of shard %d", self._label, share.shard)
-                share.handling = False
-                share.cancel()
+        for assignment in self._assignments.values():
+            assignment.ending.set()
+            if assignment.handling and assignment.cancel is not None:
+                log.warning(
+                    "%s gives up on an unfinished entry of shard %d", self._label, assignment.shard
+                )
+                assignment.handling = False
+                assignment.cancel()
 
     def _holds_shards(self) -> bool:
-        return any(share.owned for share in self._shares.values())
+        return any(assignment.owned for assignment in self._assignments.values())
 
     def _is_handling(self) -> bool:
-        return any(share.handling for share in self._shares.values())
+        return any(assignment.handling for assignment in self._assignments.values())
 
     def _is_settled(self) -> bool:
         return self._left and not self._holds_shards()
 
     # Reading
 
-    async def _read(self, share: Share) -> None:
-        while not share.ending.is_set() and not self._should_stop():
-            committed = share.position
-            pause = await self._process(share, await self._fetch(share))
-            if share.position != committed:
-                await self._commit(share)
-            if pause:
-                await self._runtime.wait(share.ending, pause)
+    async def _read(self, assignment: Assignment) -> None:
+        while not assignment.ending.is_set() and not self._should_stop():
+            committed = assignment.position
+            entries = await self._fetch(assignment)
+            pause = await self._process(assignment, entries)
 
-    async def _fetch(self, share: Share) -> list[Entry]:
-        words: Words = [share.position, "COUNT", FETCH_ENTRIES, "BLOCK", FETCH_WAIT_MS]
-        command = Command("T.FETCH", share.stream, words, FETCH_WAIT_MS / 1000)
+            if assignment.position != committed:
+                await self._commit(assignment)
+            if pause:
+                await self._runtime.wait(assignment.ending, pause)
+
+    async def _fetch(self, assignment: Assignment) -> list[Entry]:
+        words: Words = [assignment.position, "COUNT", FETCH_ENTRIES, "BLOCK", FETCH_WAIT_MS]
+        command = Command("T.FETCH", assignment.stream, words, FETCH_WAIT_MS / 1000)
         try:
-            reply = await self._connection.send(command, math.inf, share.ending.is_set)
+            reply = await self._connection.send(command, math.inf, assignment.ending.is_set)
         except RedisError as error:
             if is_missing_topic(error):
                 # The shard has been deleted, so its position means nothing in a new topic.
-                share.ending.set()
+                assignment.ending.set()
                 self._changed.set()
             elif not is_transient(error):
                 raise
-            await self._runtime.wait(share.ending, RETRY_SECONDS)
+            await self._runtime.wait(assignment.ending, RETRY_SECONDS)
             return []
 
-        stream = share.stream.decode(errors="replace")
+        stream = assignment.stream.decode(errors="replace")
         return [
             Entry(stream, entry_id.decode(), as_dict(fields), key, deleted=not fields)
             for entry_id, key, fields in reply.value
         ]
 
-    async def _process(self, share: Share, entries: list[Entry]) -> float:
+    async def _process(self, assignment: Assignment, entries: list[Entry]) -> float:
         """Handles entries in order, and returns how many seconds to pause before the next fetch."""
         commit_at = time.monotonic() + COMMIT_SECONDS
         for entry in entries:
             with self._lock:
-                if share.ending.is_set() or self._should_stop() or time.monotonic() > commit_at:
+                if assignment.ending.is_set() or self._should_stop():
+                    return 0
+                if time.monotonic() > commit_at:
                     return 0
                 if time.monotonic() >= self._session_ends:
-                    # Another member may own the shard by now. The next heartbeat will tell.
+                    # The session may have expired, so the reader waits for the next heartbeat.
                     return POLL_SECONDS
-                share.handling = True
+                assignment.handling = True
 
             is_done = False
             try:
@@ -305,41 +339,45 @@ class Consumer(Service):
                     return verdict.delay
 
                 is_done = isinstance(verdict, Permanent)
-                if share.handling:
+                if assignment.handling:
                     result = "is skipped" if is_done else "will be retried"
-                    log.exception("entry %s of %s has failed, and %s", entry.id, entry.stream, result)
+                    log.exception(
+                        "entry %s of %s has failed, and %s", entry.id, entry.stream, result
+                    )
                 if not is_done:
                     return RETRY_SECONDS
             finally:
                 with self._lock:
                     # `_abort` clears the flag, after which the handler's result does not count.
-                    if is_done and share.handling:
-                        share.position = entry.id
-                    share.handling = False
-                if share.ending.is_set():
+                    if is_done and assignment.handling:
+                        assignment.position = entry.id
+                    assignment.handling = False
+                if assignment.ending.is_set():
                     self._changed.set()
         return 0
 
-    async def _commit(self, share: Share) -> None:
+    async def _commit(self, assignment: Assignment) -> None:
         # The release of a shard includes its final commit.
-        while not share.ending.is_set():
+        while not assignment.ending.is_set():
+            command = self._positions("T.COMMIT", [assignment])
             try:
-                reply = await self._report(self._positions("T.COMMIT", [share]), share.ending.is_set)
+                reply = await self._report(command, assignment.ending.is_set)
             except RedisError as error:
                 if is_transient(error):
                     continue
                 if not is_gone(error):
                     raise
-                self._lose(share)
-            else:
-                if reply.value == [0]:
-                    self._lose(share)
-                return
+                self._lose(assignment)
+                continue
 
-    def _positions(self, name: str, shares: list[Share]) -> Command:
+            if reply.value == [0]:
+                self._lose(assignment)
+            return
+
+    def _positions(self, name: str, assignments: list[Assignment]) -> Command:
         words: Words = [self._group]
-        for share in shares:
-            words += [share.shard, share.generation, share.position]
+        for assignment in assignments:
+            words += [assignment.shard, assignment.generation, assignment.position]
         return Command(name, self._topic.key, words)
 
 

@@ -11,6 +11,15 @@ from ._constants import RETRY_AFTER_SECONDS_MIN
 
 log = logging.getLogger("flin")
 
+TRANSIENT_CLASSES = (
+    exceptions.ConnectionError,
+    exceptions.TimeoutError,
+    exceptions.TryAgainError,
+    exceptions.ClusterError,
+    exceptions.MovedError,
+)
+TRANSIENT_CODES = ("TRYAGAIN ", "CLUSTERDOWN ", "UNKNOWNOUTCOME ", "MOVED ")
+
 
 class RetryAfter(Exception):
     """Raise or return this from a handler to receive the job or entry again after `delay`.
@@ -80,27 +89,18 @@ def is_transient(error: object) -> bool:
     """Returns whether retrying the command may succeed."""
     if isinstance(error, exceptions.AuthenticationError):
         return False
+    if isinstance(error, TRANSIENT_CLASSES):
+        return True
 
-    # Which error codes have their own class depends on the redis-py version. The other codes stay
-    # in the message.
-    return isinstance(
-        error,
-        exceptions.ConnectionError
-        | exceptions.TimeoutError
-        | exceptions.TryAgainError
-        | exceptions.ClusterError
-        | exceptions.MovedError,
-    ) or (
-        isinstance(error, exceptions.ResponseError)
-        and str(error).startswith(("TRYAGAIN ", "CLUSTERDOWN ", "UNKNOWNOUTCOME ", "MOVED "))
-    )
+    # Some redis-py versions have no class for these error codes, and leave them in the message.
+    return isinstance(error, exceptions.ResponseError) and str(error).startswith(TRANSIENT_CODES)
 
 
 def ends_connection(error: exceptions.ResponseError) -> bool:
     """Returns whether a node closes the connection after this reply."""
-    return isinstance(error, exceptions.TryAgainError) or str(error).startswith(
-        ("TRYAGAIN ", "UNKNOWNOUTCOME ")
-    )
+    if isinstance(error, exceptions.TryAgainError):
+        return True
+    return str(error).startswith(("TRYAGAIN ", "UNKNOWNOUTCOME "))
 
 
 def is_missing_topic(error: Exception) -> bool:

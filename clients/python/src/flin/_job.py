@@ -20,11 +20,11 @@ class BaseJob:
     receipt: bytes
     """Lets you call `Q.ACK` in your own transaction or script."""
     lost_reason: LostReason | None = field(default=None, kw_only=True)
-    """Why `lost` is set: the time limit ran out, the lease was lost, or `shutdown_timeout` ended."""
+    """Why `lost` is set: the time limit, the lease or `shutdown_timeout` has ended."""
     _on_acknowledged: Callable[[], None] = field(default=lambda: None, kw_only=True, repr=False)
 
     def mark_acknowledged(self) -> None:
-        """Tells the worker that you have sent `Q.ACK` yourself, so that it leaves the message alone."""
+        """Tells the worker that you have sent `Q.ACK` yourself, so that it sends no outcome."""
         self._on_acknowledged()
 
 
@@ -33,6 +33,6 @@ class Job(BaseJob):
     """A message that is leased to a worker."""
 
     lost: threading.Event = field(default_factory=threading.Event, repr=False)
-    """Set when the job no longer belongs to this worker, which then ignores the handler's result."""
+    """Set when the worker has lost the job. The worker then ignores the handler's result."""
     stopping: threading.Event = field(default_factory=threading.Event, repr=False)
     """Set when the worker begins to shut down. The job may still finish."""

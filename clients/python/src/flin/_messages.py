@@ -30,7 +30,7 @@ class Message:
     payload: Data
     _: KW_ONLY
     id: Name | None = None
-    """The message is a duplicate if the queue has seen this id within its `deduplication` window."""
+    """The message is a duplicate if the queue has seen this id within `deduplication`."""
     group: Name | None = None
     """Messages in the same group run one at a time, in order."""
     priority: int = 0
@@ -39,7 +39,7 @@ class Message:
     ttl: Duration | None = None
     headers: Mapping[str, Data] | None = None
     unique: bool = False
-    """Makes the message a duplicate exactly while another one with its `id` is queued or running."""
+    """Makes the message a duplicate only while another one with its `id` is queued or running."""
     replace: bool = False
     """Like `unique`, but replaces a ready or delayed message with the same `id`.
 
@@ -100,7 +100,9 @@ class Lengths:
 
 def needs_add(message: Message) -> bool:
     """Returns whether `message` needs Q.ADD. Other messages only need the permission for Q.PUSH."""
-    return message.unique is not False or message.replace is not False or message.timeout is not None
+    return (
+        message.unique is not False or message.replace is not False or message.timeout is not None
+    )
 
 
 def push_words(encoder: Encoder, message: Message) -> Words:
@@ -127,7 +129,8 @@ def add_words(encoder: Encoder, message: Message) -> Words:
     words += ["TOKEN", uuid.uuid4().hex, *_common_words(encoder, message)]
     if message.timeout is not None and (timeout_ms := milliseconds("timeout", message.timeout)):
         words += ["TIMEOUT", timeout_ms]
-    return within_limit("the message", [*words, "PAYLOAD", encoder.data("payload", message.payload)])
+    words += ["PAYLOAD", encoder.data("payload", message.payload)]
+    return within_limit("the message", words)
 
 
 def _common_words(encoder: Encoder, message: Message) -> Words:
@@ -147,7 +150,9 @@ def _common_words(encoder: Encoder, message: Message) -> Words:
 
 
 def parse_result(reply: Any) -> PushResult | Exception:
-    return reply if isinstance(reply, Exception) else PushResult(int(reply[0]), reply[1].decode())
+    if isinstance(reply, Exception):
+        return reply
+    return PushResult(int(reply[0]), reply[1].decode())
 
 
 def parse_info(reply: Any) -> MessageInfo:

@@ -23,7 +23,7 @@ POOL_OPTIONS = re.compile(r"retry|maint|orig_|oss_cluster|response_callbacks|max
 
 @dataclass(frozen=True, eq=False)
 class Node:
-    """The recipe for a connection to one node."""
+    """The settings for connections to one node."""
 
     connection_class: Any
     options: dict[str, Any]
@@ -33,9 +33,13 @@ class Node:
         return self.options.get("host", "localhost"), int(self.options.get("port", 6379))
 
     def __str__(self) -> str:
-        return str(self.options.get("path") or "{}:{}".format(*self.address))
+        if path := self.options.get("path"):
+            return str(path)
+        host, port = self.address
+        return f"{host}:{port}"
 
     def at(self, address: Address) -> "Node":
+        """Returns a node with the same settings and another address."""
         return Node(self.connection_class, {**self.options, "host": address[0], "port": address[1]})
 
     def open(self) -> Any:
@@ -73,8 +77,10 @@ def _node(connection_class: Any, options: dict[str, Any]) -> Node:
 def split_urls(urls: object) -> list[str]:
     """Accepts a URL, a `host:port`, a list of them, or several separated by commas."""
     if isinstance(urls, str):
-        # A password may contain commas, so a comma after a scheme only separates before a scheme.
-        urls = re.split(r",\s*(?=\w+://)" if "://" in urls else r",\s*", urls)
+        # A password may contain commas, so URLs are only split where the next URL begins.
+        separator = r",\s*(?=\w+://)" if "://" in urls else r",\s*"
+        urls = re.split(separator, urls)
+
     if not isinstance(urls, Sequence) or not all(isinstance(url, str) for url in urls):
         raise TypeError("url must be a str such as 'redis://host:6380', or a list of them")
     if not urls or not all(urls):
@@ -96,7 +102,9 @@ class Router:
         self.needs_discovery = cluster is not None
 
     def route(self, key: bytes) -> Node:
-        return self._leaders.get(key_slot(key), self._current) if self._leaders else self._current
+        if not self._leaders:
+            return self._current
+        return self._leaders.get(key_slot(key), self._current)
 
     def borrow(self, node: Node) -> Any:
         """Returns an idle connection to `node`, or None."""
@@ -112,12 +120,17 @@ class Router:
         """Removes and returns the idle connections to `node`, or to all nodes."""
         with self._lock:
             nodes = list(self._idle) if node is None else [node]
-            return [socket for each in nodes for socket in self._idle.pop(each, [])]
+            sockets = []
+            for each in nodes:
+                sockets += self._idle.pop(each, [])
+            return sockets
 
     def avoid(self, node: Node) -> None:
-        """Moves on from a node that has failed. Concurrent failures only move on once."""
+        """Switches from a failed node to the next one. Concurrent failures only switch once."""
         with self._lock:
-            self._leaders = {slot: leader for slot, leader in self._leaders.items() if leader is not node}
+            self._leaders = {
+                slot: leader for slot, leader in self._leaders.items() if leader is not node
+            }
             self.needs_discovery = self._cluster is not None
             if node is self._current:
                 index = self._nodes.index(node) + 1 if node in self._nodes else 0
@@ -135,13 +148,20 @@ class Router:
 
     def discover(self, slots: list[Any], sender: Node) -> None:
         """Replaces the known nodes with the seeds and the nodes in a `CLUSTER SLOTS` reply."""
-        addresses = dict.fromkeys((node[0] or b"", node[1]) for range_ in slots for node in range_[2:])
+        # Each row holds the first slot, the last slot, the leader and the replicas. The dict
+        # removes duplicates and keeps the order.
+        addresses: dict[tuple[bytes, int], None] = {}
+        for row in slots:
+            for host, port, *_ in row[2:]:
+                addresses[host or b"", port] = None
+
         with self._lock:
             found = [self._find(host.decode(), port, sender) for host, port in addresses]
             self._nodes = list(dict.fromkeys(self._seeds + found))
             self.needs_discovery = False
 
     def _find(self, host: str, port: int, sender: Node) -> Node:
+        """Returns the node at this address, and adds it if it is new."""
         address = (host or sender.address[0], port)
         if self._cluster is not None:
             address = self._cluster.nodes_manager.remap_host_port(*address)

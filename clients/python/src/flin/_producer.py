@@ -49,7 +49,10 @@ class Producer:
         self._connection.check_open()
         runtime = self._connection.runtime
         publication = Publication(
-            entries, sum(map(size, entries)), self._connection.deadline(), runtime.event()
+            entries=entries,
+            bytes=sum(size(entry) for entry in entries),
+            deadline=self._connection.deadline(),
+            done=runtime.event(),
         )
 
         with self._lock:
@@ -85,39 +88,53 @@ class Producer:
         with self._lock:
             while self._waiting:
                 publication = self._waiting[0]
-                if not publication.abandoned:
-                    entries += len(publication.entries)
-                    batch_bytes += publication.bytes
-                    is_full = entries > BATCH_ITEMS_MAX or batch_bytes > BATCH_BYTES_MAX
-                    if batch and is_full:
-                        break
-                    batch.append(publication)
-                self._waiting.popleft()
+                if publication.abandoned:
+                    self._waiting.popleft()
+                    continue
+
+                entries += len(publication.entries)
+                batch_bytes += publication.bytes
+                is_full = entries > BATCH_ITEMS_MAX or batch_bytes > BATCH_BYTES_MAX
+                if batch and is_full:
+                    break
+                batch.append(self._waiting.popleft())
 
             self._sending = bool(batch)
         return batch
 
     async def _send(self, batch: list[Publication]) -> None:
         self._sequence += 1
-        words = [word for publication in batch for entry in publication.entries for word in entry]
-        command = Command("T.MPUBLISH", self._key, ["ONCE", self._name, self._sequence, *words])
+        words: Words = ["ONCE", self._name, self._sequence]
+        for publication in batch:
+            for entry in publication.entries:
+                words += entry
+        command = Command("T.MPUBLISH", self._key, words)
 
         failure: Exception | None = None
         try:
             reply = await self._connection.send(
-                command, batch[-1].deadline, lambda: all(publication.abandoned for publication in batch)
+                command,
+                batch[-1].deadline,
+                lambda: all(publication.abandoned for publication in batch),
             )
+
+            # A shard returns no id for a duplicate, which a first attempt should never be.
             if not reply.retried and any(entry_id is None for _, entry_id in reply.value):
                 self._name = uuid.uuid4().hex
-                failure = exceptions.RedisError("a copy of this process used the same producer name")
+                failure = exceptions.RedisError(
+                    "a copy of this process used the same producer name"
+                )
         except Exception as error:
             failure = error
             if is_missing_topic(error):
-                failure = exceptions.ResponseError(f"no such topic: call create() on {self._topic!r} first")
+                failure = exceptions.ResponseError(
+                    f"no such topic: call create() on {self._topic!r} first"
+                )
             elif len(batch) > 1 and not is_transient(error) and not command.retried:
-                # The request added nothing, so its halves can be sent again to isolate the bad entry.
-                await self._send(batch[: len(batch) // 2])
-                await self._send(batch[len(batch) // 2 :])
+                # The request added nothing, so resending its halves isolates the bad entry.
+                middle = len(batch) // 2
+                await self._send(batch[:middle])
+                await self._send(batch[middle:])
                 return
 
         for publication in batch:

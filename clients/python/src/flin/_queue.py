@@ -48,13 +48,17 @@ class QueueCommands:
     async def push_many(self, messages: object) -> list[PushResult]:
         encoded = []
         for item in items("messages", messages):
-            message = item if isinstance(item, Message) else Message(self._encoder.data("payload", item))
+            if isinstance(item, Message):
+                message = item
+            else:
+                message = Message(self._encoder.data("payload", item))
             encoded.append(add_words(self._encoder, message))
 
         results: list[PushResult | Exception] = []
         for batch in batches(encoded):
             latest = await self._add(batch)
             results += latest
+
             # Later messages could overtake a failed one in its group, so they are not sent.
             if any(isinstance(result, Exception) for result in latest):
                 raise batch_error(results, len(encoded))
@@ -65,31 +69,41 @@ class QueueCommands:
         deadline = self.connection.deadline()
         results: dict[int, PushResult | Exception] = {}
         pending = list(range(len(batch)))
+
         while True:
-            command = Command("Q.ADD", self.key, [word for index in pending for word in batch[index]])
+            words: Words = []
+            for index in pending:
+                words += batch[index]
+
             try:
-                replies = await self.connection.call(command, deadline)
+                replies = await self.connection.call(Command("Q.ADD", self.key, words), deadline)
             except RedisError as error:
                 replies = [error] * len(pending)
 
-            results.update(zip(pending, map(parse_result, replies), strict=True))
+            for index, reply in zip(pending, replies, strict=True):
+                results[index] = parse_result(reply)
+
             pending = [index for index in pending if is_transient(results[index])]
             if not pending or time.monotonic() + 2 * PAUSE_SECONDS_MAX >= deadline:
                 return list(results.values())
             await self.connection.sleep(PAUSE_SECONDS_MAX)
 
     async def remove(self, number: int) -> bool:
-        return bool(await self.connection.call(Command("Q.REMOVE", self.key, [integer("number", number)])))
+        command = Command("Q.REMOVE", self.key, [integer("number", number)])
+        return bool(await self.connection.call(command))
 
     async def find(self, id: object) -> MessageInfo | None:
-        reply = await self.connection.call(Command("Q.FIND", self.key, [self._encoder.name("id", id)]))
+        command = Command("Q.FIND", self.key, [self._encoder.name("id", id)])
+        reply = await self.connection.call(command)
         return None if reply is None else parse_info(reply)
 
     async def cancel(self, id: object) -> bool:
-        return bool(await self.connection.call(Command("Q.CANCEL", self.key, [self._encoder.name("id", id)])))
+        command = Command("Q.CANCEL", self.key, [self._encoder.name("id", id)])
+        return bool(await self.connection.call(command))
 
     async def configure(self, changes: Mapping[str, object]) -> None:
-        await self.connection.call(Command("Q.CONFIG", self.key, setting_words(self._encoder, changes)))
+        command = Command("Q.CONFIG", self.key, setting_words(self._encoder, changes))
+        await self.connection.call(command)
 
     async def settings(self) -> Settings:
         return parse_settings(await self.connection.call(Command("Q.CONFIG", self.key)))

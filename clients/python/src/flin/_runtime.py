@@ -1,4 +1,4 @@
-"""What the shared code needs from threads or from asyncio.
+"""The interface through which the shared code uses either threads or asyncio.
 
 Retries, producers, workers and consumers are written once, as coroutines that only ever await a
 `Runtime`. The asyncio runtime suspends them as usual. The blocking runtime blocks the calling
@@ -87,19 +87,22 @@ class Limiter:
             with self._lock:
                 self._waiting[admitted] = None
                 self._admit()
+
             if not await self._runtime.wait(admitted, deadline - time.monotonic()):
                 raise exceptions.TimeoutError("timed out behind earlier commands; nothing was sent")
             yield
         finally:
             with self._lock:
                 self._waiting.pop(admitted, None)
-                self._free += admitted.is_set()
+                if admitted.is_set():
+                    self._free += 1
                 self._admit()
 
     def _admit(self) -> None:
         while self._free and self._waiting:
             self._free -= 1
-            self._waiting.popitem(last=False)[0].set()
+            oldest, _ = self._waiting.popitem(last=False)
+            oldest.set()
 
 
 class Local(Generic[T]):
@@ -121,6 +124,7 @@ class Local(Generic[T]):
         process = (os.getpid(), _fork_depth)
         key = (process, self._runtime.loop())
         if key not in self._values:
+            # Drop the values of this process's closed event loops.
             for owner, loop in list(self._values):
                 if owner == process and loop is not None and loop.is_closed():
                     self._values.pop((owner, loop), None)

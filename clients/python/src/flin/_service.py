@@ -38,26 +38,42 @@ class StopOptions:
 
 
 class Service(ABC):
-    """A worker or a consumer. `_lock` guards the state of its subclass too."""
+    """The base class of workers and consumers. `_lock` also guards the state of a subclass."""
 
     def __init__(
-        self, connection: Connection, label: str, handle: Callable[[Any], object], options: StopOptions
+        self,
+        connection: Connection,
+        label: str,
+        handle: Callable[[Any], object],
+        options: StopOptions,
     ) -> None:
         connection.check_open()
+
         if not callable(handle):
             raise wrong_type("the handler", "a function", handle)
         connection.runtime.check_handler(handle)
         if options.stop is not None and not hasattr(options.stop, "is_set"):
             raise wrong_type("stop", "an Event", options.stop)
-        if options.signals is not None and flag("signals", options.signals) and not on_main_thread():
-            raise ValueError("only the main thread can handle signals; pass stop= instead of signals=True")
+        if (
+            options.signals is not None
+            and flag("signals", options.signals)
+            and not on_main_thread()
+        ):
+            raise ValueError(
+                "only the main thread can handle signals; pass stop= instead of signals=True"
+            )
 
         self._connection = connection
         self._runtime = connection.runtime
         self._label = label
         self._handle = handle
         self._stop = options.stop
-        self._uses_signals = options.stop is None if options.signals is None else options.signals
+
+        # By default, a caller that passes `stop` handles signals itself.
+        self._uses_signals = options.signals
+        if options.signals is None:
+            self._uses_signals = options.stop is None
+
         self._shutdown_timeout = math.inf
         if options.shutdown_timeout is not None:
             self._shutdown_timeout = seconds("shutdown_timeout", options.shutdown_timeout)
@@ -80,7 +96,7 @@ class Service(ABC):
 
     @abstractmethod
     def _advance(self, now: float) -> float:
-        """Does whatever is due, and returns the time at which more will be due."""
+        """Does the work that is due, and returns the time of the next deadline."""
 
     @abstractmethod
     def _abort(self) -> None:
@@ -92,7 +108,7 @@ class Service(ABC):
 
     @abstractmethod
     def _is_settled(self) -> bool:
-        """Returns whether the cluster has been told everything that a stop has to tell it."""
+        """Returns whether all outcomes and positions have been reported to the cluster."""
 
     async def run(self) -> None:
         with listening(self._listener) if self._uses_signals else nullcontext():
@@ -100,6 +116,8 @@ class Service(ABC):
                 self._spawn(self._main())
                 await self._supervise()
             except (CancelledError, KeyboardInterrupt, SystemExit) as interruption:
+                # The service stops before it raises the error. A cancellation does not wait for
+                # the handlers.
                 self._error = interruption
                 if isinstance(interruption, CancelledError):
                     self._abort_at = time.monotonic()
@@ -135,7 +153,8 @@ class Service(ABC):
     def _begin_stop(self, now: float) -> None:
         if received := self._listener.received:
             log.warning(
-                "%s received %s, and stops after its current work; a second signal ends the process",
+                "%s received %s, and stops after its current work; "
+                "a second signal ends the process",
                 self._label,
                 received.name,
             )
@@ -187,13 +206,13 @@ class Service(ABC):
     async def _invoke(self, argument: object) -> None:
         """Runs the handler. Returning an exception or its class is the same as raising it."""
         result = await self._runtime.invoke(self._handle, argument)
-        if isinstance(result, BaseException) or (
-            isinstance(result, type) and issubclass(result, BaseException)
-        ):
+        if isinstance(result, BaseException):
+            raise result
+        if isinstance(result, type) and issubclass(result, BaseException):
             raise result
 
     async def _report(self, command: Command, give_up: Callable[[], bool] = lambda: False) -> Reply:
-        """Tells the cluster about finished work, without queueing behind the application's calls."""
+        """Reports finished work, without queueing behind the application's calls."""
         deadline = time.monotonic() + TIMEOUT_SECONDS
         async with self._reports.turn(deadline):
             return await self._connection.send(command, deadline, lambda: self._ended or give_up())

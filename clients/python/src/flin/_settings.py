@@ -4,13 +4,23 @@ from collections.abc import Mapping
 from dataclasses import dataclass, fields
 from typing import Any, TypedDict
 
-from ._arguments import Data, Duration, Encoder, Word, Words, flag, integer, milliseconds, wrong_type
+from ._arguments import (
+    Data,
+    Duration,
+    Encoder,
+    Word,
+    Words,
+    flag,
+    integer,
+    milliseconds,
+    wrong_type,
+)
 from ._connection import as_dict
 
 
 @dataclass(frozen=True)
 class Settings:
-    """A queue's settings, returned by `Queue.settings`. Times are in seconds, and 0 means no limit."""
+    """The result of `Queue.settings`. Times are in seconds, and 0 means no limit."""
 
     max_deliveries: int
     visibility: float
@@ -68,13 +78,19 @@ def setting_words(encoder: Encoder, changes: Mapping[str, object]) -> Words:
 
 def parse_settings(reply: Any) -> Settings:
     listed = as_dict(reply)
-    return Settings(
-        **{name: _decode(name, listed[_server_name(name)]) for name in TYPES if _server_name(name) in listed}
-    )
+
+    values = {}
+    for name in TYPES:
+        server_name = _server_name(name)
+        if server_name in listed:
+            values[name] = _decode(name, listed[server_name])
+    return Settings(**values)
 
 
 def _server_name(name: str) -> bytes:
-    return name.replace("_", "-").encode() + (b"-ms" if TYPES[name] is float else b"")
+    """Returns a setting's name in Q.CONFIG, where durations are in milliseconds."""
+    suffix = "-ms" if TYPES[name] is float else ""
+    return (name.replace("_", "-") + suffix).encode()
 
 
 def _encode(encoder: Encoder, name: str, value: object) -> Word:
@@ -96,4 +112,6 @@ def _decode(name: str, value: Any) -> Any:
         return int(value) / 1000
     if kind is str:
         return value.decode()
-    return value if kind is bytes else kind(int(value))
+    if kind is bytes:
+        return value
+    return kind(int(value))

@@ -53,6 +53,7 @@ def listening(listener: Listener) -> Iterator[None]:
 
 
 def _handle(number: int, _frame: object) -> None:
+    # A second signal ends the process.
     if any(listener.received for listener in _listeners):
         signal.signal(number, signal.SIG_DFL)
         signal.raise_signal(number)
@@ -73,7 +74,9 @@ def _restore() -> None:
 
 def _before_fork() -> None:
     # A signal that reached the child before its handlers were restored would be lost.
-    _forking.mask = signal.pthread_sigmask(signal.SIG_BLOCK, SIGNALS) if _previous else None
+    _forking.mask = None
+    if _previous:
+        _forking.mask = signal.pthread_sigmask(signal.SIG_BLOCK, SIGNALS)
 
 
 def _after_fork() -> None:
@@ -88,4 +91,6 @@ def _after_fork_in_child() -> None:
 
 
 if hasattr(os, "register_at_fork"):
-    os.register_at_fork(before=_before_fork, after_in_parent=_after_fork, after_in_child=_after_fork_in_child)
+    os.register_at_fork(
+        before=_before_fork, after_in_parent=_after_fork, after_in_child=_after_fork_in_child
+    )

@@ -1,4 +1,9 @@
-"""The runtime of the blocking interface. Its coroutines block, and never suspend."""
+"""The runtime of the blocking interface.
+
+The code that both interfaces share is written as coroutines. This runtime's `async` methods block
+the calling thread instead of suspending, so `run` can finish such a coroutine in a single step,
+without an event loop.
+"""
 
 import inspect
 import os
@@ -54,11 +59,16 @@ class ThreadRuntime:
             await task
 
     def check_handler(self, handle: object) -> None:
-        kinds = (inspect.iscoroutinefunction, inspect.isasyncgenfunction, inspect.isgeneratorfunction)
+        kinds = (
+            inspect.iscoroutinefunction,
+            inspect.isasyncgenfunction,
+            inspect.isgeneratorfunction,
+        )
         if any(is_kind(handle) for is_kind in kinds):
             raise HandlerError(NOT_BLOCKING)
 
     async def invoke(self, handle: Callable[[Any], object], argument: object) -> object:
+        # If the handler forks, both processes return here, and only the parent may continue.
         process = os.getpid()
         try:
             result = handle(argument)
@@ -109,7 +119,7 @@ class Threads:
     """A thread pool that grows as needed.
 
     Threads are reused, because handlers keep database connections in thread-local variables. Unlike
-    those of `ThreadPoolExecutor`, they are daemons, so a handler that hangs cannot block the exit.
+    in `ThreadPoolExecutor`, the threads are daemons, so a hung handler cannot block the exit.
     """
 
     def __init__(self, name: str) -> None:

@@ -4,7 +4,17 @@ from collections.abc import Sequence
 
 from redis import RedisError
 
-from ._arguments import Duration, Words, batches, flag, integer, items, milliseconds, within_limit, wrong_type
+from ._arguments import (
+    Duration,
+    Words,
+    batches,
+    flag,
+    integer,
+    items,
+    milliseconds,
+    within_limit,
+    wrong_type,
+)
 from ._connection import Command, Connection
 from ._errors import batch_error
 from ._producer import Producer
@@ -48,7 +58,8 @@ class TopicCommands:
             try:
                 await self._producer.get().publish(batch)
             except RedisError as error:
-                raise batch_error([True] * published + [error] * len(batch), len(encoded)) from error
+                results = [True] * published + [error] * len(batch)
+                raise batch_error(results, len(encoded)) from error
             published += len(batch)
 
     async def delete_key(self, key: object) -> None:
@@ -60,5 +71,7 @@ class TopicCommands:
             raise ValueError("an entry needs at least one field; to delete a key, call delete_key")
 
         encoded_key = b"" if key is None else self._encoder.data("key", key)
-        words: Words = ["ENTRY", encoded_key, len(pairs), *(word for pair in pairs for word in pair)]
+        words: Words = ["ENTRY", encoded_key, len(pairs)]
+        for name, value in pairs:
+            words += [name, value]
         return within_limit("the entry", words)

@@ -4,8 +4,9 @@ A job occupies one of the `concurrency` slots until its handler has ended and it
 reported. Exactly one outcome is chosen for each job, by whichever comes first: the handler's end,
 the time limit, the loss of the lease, or the end of `shutdown_timeout`.
 
-The worker dates a lease from the moment at which it sent the request that granted or renewed it.
-The server cannot have started the lease earlier, so the worker never overestimates what is left.
+The worker measures a lease from the moment when it sent the request that granted or renewed the
+lease. The server cannot have started the lease earlier, so the worker never overestimates the time
+that is left.
 """
 
 import math
@@ -28,12 +29,21 @@ from ._constants import (
     TAKE_WAIT_SECONDS_MAX,
     TAKE_WAIT_SECONDS_MIN,
 )
-from ._errors import HandlerError, Permanent, RetryAfter, find_verdict, is_transient, log, outlasts_ttl
+from ._errors import (
+    HandlerError,
+    Permanent,
+    RetryAfter,
+    find_verdict,
+    is_transient,
+    log,
+    outlasts_ttl,
+)
 from ._job import LostReason
 from ._queue import QueueCommands
 from ._service import POLL_SECONDS, Service, StopOptions
 
 CATCH_UP_SECONDS = 0.01
+"""How often a job checks whether the renewals that delay its start have finished."""
 
 
 @dataclass(frozen=True)
@@ -47,15 +57,19 @@ class Outcome:
     """Whether the delay in `mode` comes from a `RetryAfter`."""
 
     def arguments(self) -> Words:
+        """Returns the arguments between the queue's name and the receipts."""
         words: Words = list(self.mode)
         if self.reason is not None and "POSTPONE" not in self.mode:
             words += ["REASON", self.reason[:REASON_CHARS_MAX].encode(errors="replace")]
-        return [*words, "RECEIPTS"] if words else []
+        if words:
+            words.append("RECEIPTS")
+        return words
 
     def fallback(self, rejection: Exception) -> "Outcome":
         """Returns the closest outcome to try after the server has rejected this one."""
         if self.delay_requested and outlasts_ttl(rejection):
-            return Outcome("Q.NACK", ("DEAD",), f"{self.reason}, but the job would expire before then")
+            reason = f"{self.reason}, but the job would expire before then"
+            return Outcome("Q.NACK", ("DEAD",), reason)
         return Outcome("Q.NACK", reason=self.reason)
 
 
@@ -86,8 +100,11 @@ class Lease:
     refused: bool = False
     """Whether the server has refused to renew the lease."""
     running: bool = False
+    """Whether the worker is waiting for the job's handler."""
     reporting: bool = False
+    """Whether the outcome is on its way to the server."""
     cancel: Callable[[], object] = lambda: None
+    """Cancels the handler, if the runtime is able to."""
 
     @property
     def expires_at(self) -> float:
@@ -98,11 +115,13 @@ class Lease:
         return self.duration / RENEWALS_PER_LEASE
 
     def is_stale(self) -> bool:
-        """Returns whether too little of the lease is certain to be left to start a job."""
+        """Returns whether the lease must be renewed before its job may start."""
         return time.monotonic() - self.renewed_at > self.duration / 2
 
 
 class Worker(Service):
+    """One call to `Queue.work`."""
+
     def __init__(
         self,
         queue: QueueCommands,
@@ -117,8 +136,15 @@ class Worker(Service):
         self._queue = queue
         self._job_class = job_class
         self._concurrency = integer("concurrency", concurrency, minimum=1)
-        self._lease_ms = None if lease is None else round(seconds("lease", lease, LEASE_SECONDS_MIN) * 1000)
-        self._timeout = math.inf if timeout is None else seconds("timeout", timeout) or math.inf
+
+        self._lease_ms: int | None = None
+        if lease is not None:
+            self._lease_ms = round(seconds("lease", lease, LEASE_SECONDS_MIN) * 1000)
+
+        # A timeout of 0 means that there is no limit.
+        self._timeout = math.inf
+        if timeout is not None:
+            self._timeout = seconds("timeout", timeout) or math.inf
 
         self._leases: set[Lease] = set()
         self._unreported: dict[Outcome, list[Lease]] = {}
@@ -170,8 +196,8 @@ class Worker(Service):
         now = time.monotonic()
         leases = [self._lease(message, reply.sent_at, now) for message in reply.value]
 
-        # After a long wait or a slow reply, the lease may be fresh or may have expired. Only a
-        # renewal can tell.
+        # After a slow take, the worker cannot tell whether the server waited for a message or the
+        # reply was delayed. A renewal shows whether the leases are still valid.
         if not self._should_stop() and leases[0].is_stale():
             await self._renew(leases)
 
@@ -195,9 +221,15 @@ class Worker(Service):
             stopping=self._stopping,
             _on_acknowledged=lambda: self._forget(receipt),
         )
+
+        # The server's time limit started at some point between the request and its reply.
         if timeout_ms:
-            return Lease(job, lease_ms / 1000, sent_at, now + timeout_ms / 1000, sent_at + timeout_ms / 1000)
-        return Lease(job, lease_ms / 1000, sent_at, now + self._timeout, now + self._timeout)
+            deadline = now + timeout_ms / 1000
+            earliest_deadline = sent_at + timeout_ms / 1000
+        else:
+            deadline = now + self._timeout
+            earliest_deadline = deadline
+        return Lease(job, lease_ms / 1000, sent_at, deadline, earliest_deadline)
 
     # Running
 
@@ -221,9 +253,15 @@ class Worker(Service):
         while lease.held and not self._should_stop():
             with self._lock:
                 self._check(lease, time.monotonic())
-                open_leases = (other for other in self._leases if other.held or other.reporting)
-                if not any(other.is_stale() for other in (open_leases if has_waited else [lease])):
+
+                # Once a job has had to wait, it also waits for the other jobs' stale leases.
+                if has_waited:
+                    watched = [other for other in self._leases if other.held or other.reporting]
+                else:
+                    watched = [lease]
+                if not any(other.is_stale() for other in watched):
                     return
+
             has_waited = True
             await self._connection.sleep(CATCH_UP_SECONDS)
 
@@ -244,15 +282,21 @@ class Worker(Service):
             reason = f"the handler asked for a retry after {verdict.delay} s"
             return Outcome("Q.NACK", mode, reason, delay_requested=True)
         if isinstance(verdict, Permanent):
-            log.error("job %d of %s has failed permanently", lease.job.id, self._queue.name, exc_info=error)
+            log.error(
+                "job %d of %s has failed permanently",
+                lease.job.id,
+                self._queue.name,
+                exc_info=error,
+            )
             return Outcome("Q.NACK", ("DEAD",), verdict.reason)
 
+        # The cancellation of a lost job is not worth logging.
         if lease.held or isinstance(error, Exception):
             log.error("job %d of %s has failed", lease.job.id, self._queue.name, exc_info=error)
         return Outcome("Q.NACK", reason=describe(error))
 
     def _forget(self, receipt: bytes) -> None:
-        """Leaves a job's message alone, because the handler has acknowledged it."""
+        """Stops renewing and reporting a job, because its handler has acknowledged it."""
         with self._lock:
             for lease in self._leases:
                 if lease.job.receipt == receipt:
@@ -268,6 +312,7 @@ class Worker(Service):
         self._free(lease)
 
     def _free(self, lease: Lease) -> None:
+        """Frees the job's slot, unless the worker still has something to do for the job."""
         if not lease.held and not lease.running and not lease.reporting:
             self._leases.discard(lease)
             self._slot_freed.set()
@@ -287,12 +332,19 @@ class Worker(Service):
                 self._free(lease)
 
         held = [lease for lease in self._leases if lease.held]
-        if not self._renewing and any(now - lease.renewed_at >= lease.renewal_interval for lease in held):
-            # Renewing somewhat early brings the leases into step, so that they share a command.
+        is_due = any(now - lease.renewed_at >= lease.renewal_interval for lease in held)
+        if is_due and not self._renewing:
+            # Leases that are halfway to being due are renewed early, so that they share a command.
             self._renewing = True
-            early = [lease for lease in held if now - lease.renewed_at >= lease.renewal_interval / 2]
+            early = [
+                lease for lease in held if now - lease.renewed_at >= lease.renewal_interval / 2
+            ]
             self._spawn(self._renew_in_background(early))
-        return min((min(lease.deadline, lease.expires_at) for lease in held), default=math.inf)
+
+        next_check = math.inf
+        for lease in held:
+            next_check = min(next_check, lease.deadline, lease.expires_at)
+        return next_check
 
     def _check(self, lease: Lease, now: float) -> None:
         if now >= lease.deadline:
@@ -301,6 +353,7 @@ class Worker(Service):
             self._interrupt(lease, "lease")
 
     def _interrupt(self, lease: Lease, reason: LostReason) -> None:
+        """Takes a job away from its handler, unless the job already has an outcome."""
         if not lease.held:
             return
 
@@ -309,10 +362,12 @@ class Worker(Service):
             lease.held = False
         else:
             outcome = TIMED_OUT if reason == "timeout" else SHUT_DOWN
-            log.warning("job %d of %s is given back: %s", lease.job.id, self._queue.name, outcome.reason)
+            log.warning(
+                "job %d of %s is given back: %s", lease.job.id, self._queue.name, outcome.reason
+            )
             self._settle(lease, outcome)
 
-        # The job is only frozen for the handler.
+        # `Job` is a frozen dataclass, so that handlers cannot change it.
         object.__setattr__(lease.job, "lost_reason", reason)
         lease.job.lost.set()
         lease.cancel()
@@ -361,8 +416,9 @@ class Worker(Service):
 
         if 0 < reply.value < len(leases):
             # The reply is only a count, so bisect to find the leases that are missing.
-            await self._renew(leases[: len(leases) // 2])
-            await self._renew(leases[len(leases) // 2 :])
+            middle = len(leases) // 2
+            await self._renew(leases[:middle])
+            await self._renew(leases[middle:])
             return
 
         with self._lock:
@@ -385,6 +441,8 @@ class Worker(Service):
 
     def _queue_report(self, lease: Lease, outcome: Outcome) -> None:
         lease.reporting = True
+
+        # Each distinct outcome has one task that reports it.
         is_first = outcome not in self._unreported
         self._unreported.setdefault(outcome, []).append(lease)
         if is_first:
@@ -411,34 +469,44 @@ class Worker(Service):
 
     async def _report_batch(self, outcome: Outcome, batch: list[Lease]) -> None:
         words = [*outcome.arguments(), *(lease.job.receipt for lease in batch)]
-        name = self._queue.name
         try:
             reply = await self._report(Command(outcome.command, self._queue.key, words))
         except RedisError as error:
-            rejected = bool(outcome.mode) and not is_transient(error)
-            if rejected and len(batch) > 1 and outlasts_ttl(error):
-                # One job whose time to live is too short gets the whole command rejected.
-                for lease in batch:
-                    await self._report_batch(outcome, [lease])
-            elif rejected:
-                fallback = outcome.fallback(error)
-                result = "becomes a dead letter" if "DEAD" in fallback.mode else "uses an attempt"
-                log.warning("%s rejected %s, so the job %s: %s", name, outcome.mode[0], result, error)
-                await self._report_batch(fallback, batch)
-            else:
-                log.warning(
-                    "%d jobs of %s could not be settled, and may run again: %s", len(batch), name, error
-                )
+            await self._recover_report(outcome, batch, error)
             return
 
-        # After a time limit or a refused renewal, the lease is usually gone already.
-        if reply.value < len(batch) and not reply.retried and outcome not in (TIMED_OUT, LEASE_REFUSED):
+        # An earlier attempt may have used the receipts. After a time limit or a refused renewal,
+        # the lease has usually ended already.
+        may_be_missing = reply.retried or outcome in (TIMED_OUT, LEASE_REFUSED)
+        if reply.value < len(batch) and not may_be_missing:
             log.warning(
                 "%d of %d jobs of %s were no longer leased when they ended, and may run again",
                 len(batch) - reply.value,
                 len(batch),
-                name,
+                self._queue.name,
             )
+
+    async def _recover_report(
+        self, outcome: Outcome, batch: list[Lease], error: RedisError
+    ) -> None:
+        """Handles a failed report, by trying the outcome's fallback if it has one."""
+        name = self._queue.name
+        if not outcome.mode or is_transient(error):
+            log.warning(
+                "%d jobs of %s could not be settled, and may run again: %s", len(batch), name, error
+            )
+            return
+
+        # The server rejects the whole command if one job's time to live is too short.
+        if len(batch) > 1 and outlasts_ttl(error):
+            for lease in batch:
+                await self._report_batch(outcome, [lease])
+            return
+
+        fallback = outcome.fallback(error)
+        result = "becomes a dead letter" if "DEAD" in fallback.mode else "uses an attempt"
+        log.warning("%s rejected %s, so the job %s: %s", name, outcome.mode[0], result, error)
+        await self._report_batch(fallback, batch)
 
 
 def describe(error: BaseException) -> str:

@@ -45,7 +45,8 @@ class Client(BaseClient):
     def __init__(self, redis: Redis | RedisCluster, *, timeout: Duration = TIMEOUT_SECONDS) -> None:
         if not isinstance(redis, Redis | RedisCluster):
             raise TypeError(
-                f"flin.asyncio.Client needs a Redis or RedisCluster from redis.asyncio, not {type(redis)}; "
+                "flin.asyncio.Client needs a Redis or RedisCluster from redis.asyncio, "
+                f"not {type(redis)}; "
                 "use flin.Client for a blocking client, or Client.from_url for a URL"
             )
 
@@ -59,7 +60,9 @@ class Client(BaseClient):
 
     def topic(self, name: str) -> Topic:
         """Returns the topic with this name, which has to be created before it is published to."""
-        return self._topics.get(name) or self._topics.setdefault(name, Topic(self._connection, name))
+        return self._topics.get(name) or self._topics.setdefault(
+            name, Topic(self._connection, name)
+        )
 
     async def close(self) -> None:
         """Closes the connections, and asks running workers and consumers to stop.
@@ -93,7 +96,7 @@ class Queue:
         return await self._commands.push(Message(payload, **options))
 
     async def add(self, payload: Data, **options: Unpack[MessageOptions]) -> PushResult:
-        """Like `push`, but also says whether the message was added, a duplicate or a replacement."""
+        """Like `push`, but also says whether the message was a duplicate or replaced another."""
         return await self._commands.add(Message(payload, **options))
 
     async def push_many(self, messages: Iterable[Message | Data]) -> list[PushResult]:
@@ -109,7 +112,7 @@ class Queue:
         return await self._commands.find(id)
 
     async def cancel(self, id: Name) -> bool:
-        """Removes the message that was pushed with this `id`. If it is running, it loses its lease."""
+        """Removes the message that was pushed with this `id`. A running job loses its lease."""
         return await self._commands.cancel(id)
 
     async def pause(self) -> None:
@@ -175,11 +178,11 @@ class Topic:
         await self._commands.create(shards, max_length, retention, max_bytes, compact)
 
     async def publish(self, key: Data | None, fields: Mapping[str, Data]) -> None:
-        """Adds an entry once. Concurrent calls share requests, and keep their order for each key."""
+        """Adds an entry once. Concurrent calls share requests, and each key keeps its order."""
         await self._commands.publish(key, fields)
 
     async def publish_many(self, entries: Iterable[tuple[Data | None, Mapping[str, Data]]]) -> None:
-        """Adds pairs of key and fields in order. If some are not accepted, a `BatchError` says which."""
+        """Adds pairs of key and fields in order. If some fail, a `BatchError` says which."""
         await self._commands.publish_many(entries)
 
     async def delete_key(self, key: Name) -> None:

@@ -82,7 +82,8 @@ async def within(timeout: float, coroutine: Coroutine[Any, Any, T]) -> asyncio.T
         return task if task.done() else None
     finally:
         # Retrieving the exception keeps asyncio from logging it if the caller was cancelled.
-        if not task.cancel() and not task.cancelled():
+        was_running = task.cancel()
+        if not was_running and not task.cancelled():
             task.exception()
 
 
