@@ -43,10 +43,14 @@ export class Client {
 
     const { callTimeoutMs, ...redisOptions } = options;
     const timeoutMs = checkDuration("callTimeoutMs", callTimeoutMs ?? CALL_TIMEOUT_MS, 1);
-    const urls =
-      url === undefined && (options.host || options.port || options.path) ? [url] : parseSeeds(url);
+
+    // Without a URL, the address may be in the ioredis options.
+    const hasAddressOption = Boolean(options.host || options.port || options.path);
+    const urls = url === undefined && hasAddressOption ? [undefined] : parseSeeds(url);
+
     const safeReport = guard(report);
-    this.#cluster = new Cluster(new Seeds(urls, redisOptions, safeReport), safeReport, timeoutMs);
+    const seeds = new Seeds(urls, redisOptions, safeReport);
+    this.#cluster = new Cluster(seeds, safeReport, timeoutMs);
   }
 
   /**
@@ -69,8 +73,11 @@ export class Client {
   /** Returns the topic with this name. Call its `create` method before publishing. */
   topic(name: string): Topic {
     // Each topic object is a producer, and a shard only remembers a limited number of producers.
-    const topic = this.#topics.get(name) ?? new Topic(this.#cluster, checkName("the topic's name", name));
-    this.#topics.set(name, topic);
+    let topic = this.#topics.get(name);
+    if (!topic) {
+      topic = new Topic(this.#cluster, checkName("the topic's name", name));
+      this.#topics.set(name, topic);
+    }
     return topic;
   }
 
@@ -88,8 +95,14 @@ export class Client {
 function parseSeeds(url: unknown): string[] {
   // A password may contain a comma, so a list is only split where the next URL begins.
   const urls = typeof url === "string" ? url.split(/,\s*(?=rediss?:\/\/)/) : url;
-  if (!Array.isArray(urls) || urls.length === 0 || !urls.every((seed) => seed && typeof seed === "string")) {
-    throw new TypeError("the client needs a URL such as redis://127.0.0.1:6380, or an array of such URLs");
+  if (
+    !Array.isArray(urls) ||
+    urls.length === 0 ||
+    !urls.every((seed) => seed && typeof seed === "string")
+  ) {
+    throw new TypeError(
+      "the client needs a URL such as redis://127.0.0.1:6380, or an array of such URLs",
+    );
   }
   return [...urls];
 }
@@ -98,7 +111,7 @@ function log(error: Error): void {
   console.error(error instanceof Notice ? `flin: ${error.message}` : error);
 }
 
-/** A broken logger must not interrupt the bookkeeping of a worker. */
+/** Wraps `report`, so that a logger that throws cannot interrupt a worker. */
 function guard(report: Report): Report {
   return (error) => {
     try {

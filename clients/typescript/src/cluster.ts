@@ -38,7 +38,10 @@ export class Cluster {
   }
 
   /** Checks a call's options against the `known` names, and returns the limit of the call. */
-  beginCall(options: CallOptions, known: readonly string[] = ["signal"]): Limit & { deadline: number } {
+  beginCall(
+    options: CallOptions,
+    known: readonly string[] = ["signal"],
+  ): Limit & { deadline: number } {
     checkOptions("the options", options, known);
     const signal = checkSignal(options.signal);
     if (signal?.aborted) throw signal.reason;

@@ -13,7 +13,7 @@ import type { Seeds } from "./seeds.js";
 import { Alarm, onAbort } from "./waiting.js";
 
 /** How long a node may stay silent, or keep asking for retries, before the next seed is tried. */
-const PATIENCE_MS = 3000;
+const NODE_TIMEOUT_MS = 3000;
 /** Large requests get extra time, on the assumption that at least 1 MiB is sent per second. */
 const BYTES_PER_MS = 1024;
 const CHECK_INTERVAL_MS = 250;
@@ -64,7 +64,7 @@ interface Link {
   bytesRead: number;
   checkedAt: number;
   silentMs: number;
-  /** Since when the node has replied with nothing but transient errors. */
+  /** The time since which the node has only replied with transient errors. */
   failingSince?: number;
   error?: Error;
 }
@@ -105,15 +105,24 @@ export class Connection {
       if (now >= this.#closeAt) throw closedError(command);
 
       // Another connection has given up on this seed, so there is no need to wait for it again.
-      if (this.#link?.inFlight.size === 0 && this.#link.seed !== this.#seeds.current) this.#disconnect();
+      if (this.#link?.inFlight.size === 0 && this.#link.seed !== this.#seeds.current) {
+        this.#disconnect();
+      }
 
       const request: Request = { command, args, options, attempts: 0, retryAt: 0, resolve, reject };
       this.#requests.add(request);
-      if (signal) request.unsubscribe = onAbort(signal, () => this.#abandon(request, signal.reason));
+      if (signal) {
+        request.unsubscribe = onAbort(signal, () => this.#abandon(request, signal.reason));
+      }
 
       // While the connection waits to reconnect, a new request must not overtake the older ones.
-      if (this.#link || (this.#requests.size === 1 && now >= this.#reconnectAt)) this.#attempt(request, now);
-      else this.#alarm.set(this.#reconnectAt);
+      const mayConnect = this.#requests.size === 1 && now >= this.#reconnectAt;
+      if (this.#link || mayConnect) {
+        this.#attempt(request, now);
+      } else {
+        this.#alarm.set(this.#reconnectAt);
+      }
+
       this.#alarm.set(Math.min(deadline, this.#closeAt, now + CHECK_INTERVAL_MS));
     }) as Promise<Response<T>>;
   }
@@ -136,10 +145,12 @@ export class Connection {
 
     link.redis.on("error", (error) => {
       link.error = error;
-      // After a failed SELECT, ioredis would carry on in the wrong database.
+      // After a failed SELECT, ioredis would continue in the wrong database.
       if (isReply(error)) this.#refuse(link, error);
     });
-    link.redis.on("end", () => this.#fail(link, link.error ?? new Error("the node closed the connection")));
+    link.redis.on("end", () =>
+      this.#fail(link, link.error ?? new Error("the node closed the connection")),
+    );
     link.redis.connect().catch(() => {});
     return link;
   }
@@ -147,6 +158,8 @@ export class Connection {
   #attempt(request: Request, now: number): void {
     this.#link ??= this.#connect();
     const link = this.#link;
+
+    // The time for which the socket was idle does not count as silence.
     if (link.inFlight.size === 0) {
       link.checkedAt = now;
       link.silentMs = 0;
@@ -159,8 +172,11 @@ export class Connection {
       process.nextTick(() => stream.uncork());
     }
 
-    const wasRetried = request.attempts++ > 0;
-    const args = (wasRetried && request.options.retryArgs) || request.args;
+    const wasRetried = request.attempts > 0;
+    request.attempts++;
+
+    const { retryArgs } = request.options;
+    const args = wasRetried && retryArgs ? retryArgs : request.args;
     link.redis.callBuffer(request.command, args).then(
       (value) => this.#onReply(link, request, { value, sentAt: now, wasRetried }),
       (error) => this.#onError(link, request, error),
@@ -201,7 +217,7 @@ export class Connection {
 
     // A node that is cut off from its cluster still replies, but cannot serve anything.
     link.failingSince ??= now;
-    if (now - link.failingSince > PATIENCE_MS) this.#fail(link, error);
+    if (now - link.failingSince > NODE_TIMEOUT_MS) this.#fail(link, error);
   }
 
   /** Handles an error in the handshake, such as a wrong password. */
@@ -231,7 +247,9 @@ export class Connection {
 
     this.#lastError = error;
     this.#seeds.reportRetry(oldest.command, error);
-    for (const request of this.#requests) request.retryAt = 0;
+    for (const request of this.#requests) {
+      request.retryAt = 0;
+    }
     this.#alarm.set(this.#reconnectAt);
   }
 
@@ -279,8 +297,11 @@ export class Connection {
       if (this.#link?.inFlight.has(request)) continue;
 
       const retryAt = Math.max(request.retryAt, this.#reconnectAt);
-      if (now >= retryAt) this.#attempt(request, now);
-      else next = Math.min(next, retryAt);
+      if (now >= retryAt) {
+        this.#attempt(request, now);
+      } else {
+        next = Math.min(next, retryAt);
+      }
     }
 
     if (this.#closeAt < Infinity && this.#requests.size === 0) {
@@ -299,10 +320,11 @@ export class Connection {
     link.silentMs = bytesRead === link.bytesRead ? link.silentMs + elapsedMs : 0;
     link.bytesRead = bytesRead;
     link.checkedAt = now;
-    if (link.silentMs < PATIENCE_MS) return;
+    if (link.silentMs < NODE_TIMEOUT_MS) return;
 
+    // Blocking commands and large requests may take longer.
     for (const request of link.inFlight) {
-      if (link.silentMs < PATIENCE_MS + extraTimeMs(request)) return;
+      if (link.silentMs < NODE_TIMEOUT_MS + extraTimeMs(request)) return;
     }
     this.#fail(link, new Error(`the node has not replied for ${Math.round(link.silentMs)} ms`));
   }
@@ -322,8 +344,11 @@ function isTransient(error: Error): boolean {
   return /^(TRYAGAIN|CLUSTERDOWN|LOADING|UNKNOWNOUTCOME) /.test(error.message);
 }
 
+/** Returns how much longer than `NODE_TIMEOUT_MS` the reply to a request may take. */
 function extraTimeMs({ args, options }: Request): number {
   let bytes = 0;
-  for (const argument of args) bytes += typeof argument === "number" ? 0 : argument.length;
+  for (const argument of args) {
+    if (typeof argument !== "number") bytes += argument.length;
+  }
   return (options.blockMs ?? 0) + bytes / BYTES_PER_MS;
 }

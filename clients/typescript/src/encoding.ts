@@ -21,7 +21,9 @@ export const BATCH_BYTES_MAX = 1024 * 1024;
 export function encodePayload(name: string, value: unknown): string | Buffer {
   const encoded = encode(name, value);
   const bytes = Buffer.byteLength(encoded);
-  if (bytes > VALUE_BYTES_MAX) throw new RangeError(`${name} has ${bytes} bytes, but the limit is 16 MiB`);
+  if (bytes > VALUE_BYTES_MAX) {
+    throw new RangeError(`${name} has ${bytes} bytes, but the limit is 16 MiB`);
+  }
   return encoded;
 }
 
@@ -39,19 +41,25 @@ function encode(name: string, value: unknown): string | Buffer {
 
 /** Like `JSON.stringify`, but throws instead of dropping or mangling a value. */
 function toJson(name: string, root: unknown): string {
-  return JSON.stringify(root, function (this: Record<string, unknown>, key: string, value: unknown) {
-    const original = this[key];
+  return JSON.stringify(
+    root,
+    function (this: Record<string, unknown>, key: string, value: unknown) {
+      const original = this[key];
 
-    // An undefined property is left out, and reading it back gives undefined again.
-    if (original === undefined && !Array.isArray(this)) return undefined;
-    if (survivesJson(original, value)) return value;
+      // An undefined property is left out, and reading it back gives undefined again.
+      if (original === undefined && !Array.isArray(this)) return undefined;
+      if (survivesJson(original, value)) return value;
 
-    const place = key === "" ? name : `${JSON.stringify(key)} in ${name}`;
-    throw wrongType(place, "a value that JSON can represent", original);
-  });
+      const place = key === "" ? name : `${JSON.stringify(key)} in ${name}`;
+      throw wrongType(place, "a value that JSON can represent", original);
+    },
+  );
 }
 
-/** `value` is the result of the `toJSON` method of `original`, if it has one. */
+/**
+ * Returns whether JSON can represent `original` without losing data. `value` is the result of its
+ * `toJSON` method, or `original` itself if it has no such method.
+ */
 function survivesJson(original: unknown, value: unknown): boolean {
   if (typeof value === "string" || typeof value === "boolean") return true;
   if (typeof value === "number") return Number.isFinite(value);
@@ -62,7 +70,8 @@ function survivesJson(original: unknown, value: unknown): boolean {
 
   // An instance of a class that has only private fields or getters would become `{}`.
   const prototype = Object.getPrototypeOf(value);
-  return prototype === null || Object.getPrototypeOf(prototype) === null || Object.keys(value).length > 0;
+  const isPlainObject = prototype === null || Object.getPrototypeOf(prototype) === null;
+  return isPlainObject || Object.keys(value).length > 0;
 }
 
 /** Returns the names and values of an object or a map. */
@@ -81,17 +90,23 @@ export function checkSize(name: string, args: Argument[]): number {
   let bytes = 0;
   for (const argument of args) {
     const length = typeof argument === "number" ? 0 : Buffer.byteLength(argument);
-    if (length > VALUE_BYTES_MAX) throw new RangeError(`a part of ${name} exceeds the limit of 16 MiB`);
+    if (length > VALUE_BYTES_MAX) {
+      throw new RangeError(`a part of ${name} exceeds the limit of 16 MiB`);
+    }
     bytes += length + ARGUMENT_OVERHEAD_BYTES;
   }
 
-  if (bytes > REQUEST_BYTES_MAX) throw new RangeError(`${name} has ${bytes} bytes, but the limit is 32 MiB`);
+  if (bytes > REQUEST_BYTES_MAX) {
+    throw new RangeError(`${name} has ${bytes} bytes, but the limit is 32 MiB`);
+  }
   return bytes;
 }
 
 /** Converts a list of alternating names and values to a map. */
 export function toMap<T>(list: T[]): Map<string, T> {
   const map = new Map<string, T>();
-  for (let index = 0; index < list.length; index += 2) map.set(String(list[index]), list[index + 1] as T);
+  for (let index = 0; index < list.length; index += 2) {
+    map.set(String(list[index]), list[index + 1] as T);
+  }
   return map;
 }

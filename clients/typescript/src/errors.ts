@@ -38,9 +38,12 @@ export class Permanent extends Error {
 /** Returns the outermost `RetryAfter` or `Permanent` among an error and its causes. */
 export function findVerdict(error: unknown): RetryAfter | Permanent | undefined {
   const seen = new Set<unknown>();
-  for (let link = error; link && !seen.has(link); link = (link as Error).cause) {
-    if (link instanceof RetryAfter || link instanceof Permanent) return link;
-    seen.add(link);
+  let current = error;
+  while (current && !seen.has(current)) {
+    if (current instanceof RetryAfter || current instanceof Permanent) return current;
+
+    seen.add(current);
+    current = (current as Error).cause;
   }
   return undefined;
 }
@@ -72,16 +75,19 @@ export class BatchError<T = unknown> extends Error {
   }
 }
 
-/** A report whose stack trace would tell the reader nothing. */
+/** A report that is logged without its stack trace, which would tell the reader nothing. */
 export class Notice extends Error {}
 
 /** Returns the values of a batch. If no element succeeded, throws the first element's error. */
 export function unwrapBatch<T>(results: PromiseSettledResult<T>[]): T[] {
-  const values = results.filter((result) => result.status === "fulfilled").map((result) => result.value);
+  const values = results
+    .filter((result) => result.status === "fulfilled")
+    .map((result) => result.value);
   if (values.length === results.length) return values;
 
   const [first] = results;
-  throw values.length === 0 && first?.status === "rejected" ? first.reason : new BatchError(results);
+  if (values.length === 0 && first?.status === "rejected") throw first.reason;
+  throw new BatchError(results);
 }
 
 /** Returns whether a node sent this error, as opposed to the network or this package causing it. */
@@ -109,5 +115,6 @@ export function describeError(error: unknown): string {
   if (typeof error === "string") return error;
 
   const { name, message, code } = Object(error);
-  return typeof message === "string" ? `${name ?? "Error"}: ${message || code || ""}` : inspect(error);
+  if (typeof message !== "string") return inspect(error);
+  return `${name ?? "Error"}: ${message || code || ""}`;
 }

@@ -52,7 +52,7 @@ export class Seeds {
     return this.#current;
   }
 
-  /** Moves on to the next seed, unless another connection has already done so. */
+  /** Switches to the next seed, unless another connection has already done so. */
   skip(seed: number): void {
     if (seed === this.#current) this.#current = (seed + 1) % this.#urls.length;
   }
@@ -82,7 +82,10 @@ export class Seeds {
 
     return redis.on("error", this.#report).on("reconnecting", () => {
       seed = (seed + 1) % this.#urls.length;
-      const { host, port, path, tls, username, password } = this.#create(seed, MANAGED_OPTIONS).options;
+      const { host, port, path, tls, username, password } = this.#create(
+        seed,
+        MANAGED_OPTIONS,
+      ).options;
       Object.assign(redis.options, { host, port, path, tls, username, password });
     });
   }

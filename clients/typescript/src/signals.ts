@@ -54,7 +54,9 @@ export async function untilStopped(
   try {
     if (!stop.signal.aborted) await run(stop);
   } finally {
-    for (const cleanup of cleanups) cleanup();
+    for (const cleanup of cleanups) {
+      cleanup();
+    }
   }
 }
 
@@ -100,6 +102,12 @@ function onSignal(signal: NodeJS.Signals): void {
 
   wasSignalled = true;
   wasSignalShared = process.listenerCount(signal) > 1;
-  report?.(new Notice(`received ${signal}, stopping after the running handlers; a second signal exits now`));
-  for (const stop of subscribers.keys()) stop.abort();
+  report?.(
+    new Notice(
+      `received ${signal}, stopping after the running handlers; a second signal exits now`,
+    ),
+  );
+  for (const stop of subscribers.keys()) {
+    stop.abort();
+  }
 }

@@ -5,7 +5,7 @@ import { inspect } from "node:util";
 /** The longest delay, lease or time to live that a node accepts, which is ten years. */
 const DURATION_MS_MAX = 10 * 365 * 24 * 60 * 60 * 1000;
 
-/** Maps the option names of other libraries, and likely slips, to this package's names. */
+/** Maps the option names of other libraries, and likely mistakes, to this package's names. */
 const SUGGESTIONS = new Map([
   ["jobId", "id"],
   ["data", "payload"],
@@ -13,7 +13,12 @@ const SUGGESTIONS = new Map([
 ]);
 
 export function wrongType(name: string, expected: string, value: unknown): TypeError {
-  const shown = inspect(value, { depth: 0, maxArrayLength: 3, maxStringLength: 40, breakLength: Infinity });
+  const shown = inspect(value, {
+    depth: 0,
+    maxArrayLength: 3,
+    maxStringLength: 40,
+    breakLength: Infinity,
+  });
   return new TypeError(`${name} must be ${expected}, but is ${shown}`);
 }
 
@@ -30,7 +35,9 @@ export function checkOptions(name: string, options: unknown, known: readonly str
     if (known.includes(key)) continue;
 
     const suggestion = SUGGESTIONS.get(key) ?? `${key}Ms`;
-    const advice = known.includes(suggestion) ? `use ${suggestion}` : `use one of ${known.join(", ")}`;
+    const advice = known.includes(suggestion)
+      ? `use ${suggestion}`
+      : `use one of ${known.join(", ")}`;
     throw new TypeError(`unknown property ${key} in ${name}: ${advice}`);
   }
 }
@@ -64,11 +71,18 @@ export function checkHandler(handler: unknown): void {
 
 export function checkSignal(signal: AbortSignal | undefined): AbortSignal | undefined {
   if (signal == null) return undefined;
-  if (typeof signal.addEventListener !== "function") throw wrongType("signal", "an AbortSignal", signal);
+  if (typeof signal.addEventListener !== "function") {
+    throw wrongType("signal", "an AbortSignal", signal);
+  }
   return signal;
 }
 
-export function checkInteger(name: string, value: unknown, min = 0, max = Number.MAX_SAFE_INTEGER): number {
+export function checkInteger(
+  name: string,
+  value: unknown,
+  min = 0,
+  max = Number.MAX_SAFE_INTEGER,
+): number {
   if (typeof value !== "number") throw wrongType(name, "a number", value);
   if (!Number.isInteger(value) || value < min || value > max) {
     const range = max === Number.MAX_SAFE_INTEGER ? `of at least ${min}` : `from ${min} to ${max}`;
@@ -78,10 +92,17 @@ export function checkInteger(name: string, value: unknown, min = 0, max = Number
 }
 
 /** Rounds to whole milliseconds. A positive time never becomes 0, which often means "no limit". */
-export function checkDuration(name: string, value: unknown, min = 0, max = DURATION_MS_MAX): number {
+export function checkDuration(
+  name: string,
+  value: unknown,
+  min = 0,
+  max = DURATION_MS_MAX,
+): number {
   if (typeof value !== "number") throw wrongType(name, "a number of milliseconds", value);
 
   const rounded = value > 0 ? Math.max(1, Math.round(value)) : value;
+
+  // The condition is negated so that it also rejects NaN.
   if (!(rounded >= min && rounded <= max)) {
     throw new RangeError(`${name} must be from ${min} to ${max} milliseconds, but is ${value}`);
   }

@@ -82,7 +82,9 @@ export function onAbort(signal: AbortSignal, callback: () => void): () => void {
 }
 
 function runAbortCallbacks(this: AbortSignal): void {
-  for (const callback of abortCallbacks.get(this) ?? []) callback();
+  for (const callback of abortCallbacks.get(this) ?? []) {
+    callback();
+  }
 }
 
 /** Sleeps for `ms` milliseconds, or until `signal` aborts. */

@@ -38,18 +38,26 @@ describe("a client", SUITE, () => {
   for (const fault of ["closed", "silent"]) {
     test(`gives up on a ${fault} node at its time limit`, async (context) => {
       const { relay, queue, topic } = await new Fixture(context).relayed({ callTimeoutMs: 300 });
-      if (fault === "closed") relay.close();
-      else relay.dropsRequests = true;
+      if (fault === "closed") {
+        relay.close();
+      } else {
+        relay.dropsRequests = true;
+      }
 
       await assert.rejects(queue.push("hello"), TimeoutError);
-      await Promise.all(range(3).map((n) => assert.rejects(topic.publish("", { n }), TimeoutError)));
+      await Promise.all(
+        range(3).map((n) => assert.rejects(topic.publish("", { n }), TimeoutError)),
+      );
     });
 
     test(`moves on from a ${fault} seed`, async (context) => {
       const fixture = new Fixture(context);
       const { relay } = await fixture.relayed();
-      if (fault === "closed") relay.close();
-      else relay.dropsRequests = true;
+      if (fault === "closed") {
+        relay.close();
+      } else {
+        relay.dropsRequests = true;
+      }
 
       await fixture.connect(`${relay.url},${FLIN_URL}`).queue(fixture.name).push("hello");
       assert.equal((await fixture.queue.lengths()).ready, 1);
@@ -59,7 +67,8 @@ describe("a client", SUITE, () => {
   test("moves on from a seed that is cut off from its cluster", async (context) => {
     const fixture = new Fixture(context);
     const { relay } = await fixture.relayed();
-    relay.intercept = (request) => (request.includes("Q.PUSH") ? "-CLUSTERDOWN no leader\r\n" : undefined);
+    relay.intercept = (request) =>
+      request.includes("Q.PUSH") ? "-CLUSTERDOWN no leader\r\n" : undefined;
 
     await fixture.connect([relay.url, FLIN_URL]).queue(fixture.name).push("hello");
     assert.equal((await fixture.queue.lengths()).ready, 1);
@@ -93,7 +102,10 @@ describe("a client", SUITE, () => {
     const queue = fixture.connect(url.href).queue(fixture.name);
 
     await assert.rejects(queue.push("hello"), /WRONGPASS/);
-    await assert.rejects(queue.work(assert.fail as () => void, { handleSignals: false }), /WRONGPASS/);
+    await assert.rejects(
+      queue.work(assert.fail as () => void, { handleSignals: false }),
+      /WRONGPASS/,
+    );
   });
 
   test("rejects keyPrefix in the options and in a URL", (context) => {
@@ -101,7 +113,10 @@ describe("a client", SUITE, () => {
     const url = new URL(FLIN_URL);
     url.searchParams.set("keyPrefix", "app:");
 
-    assert.throws(() => fixture.connect(FLIN_URL, { keyPrefix: "app:" }), /keyPrefix is not supported/);
+    assert.throws(
+      () => fixture.connect(FLIN_URL, { keyPrefix: "app:" }),
+      /keyPrefix is not supported/,
+    );
     assert.throws(() => fixture.connect(url.href), /keyPrefix is not supported/);
   });
 

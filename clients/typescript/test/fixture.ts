@@ -14,7 +14,8 @@ import {
 } from "flin-client";
 import { Relay } from "./relay.js";
 
-export const FLIN_URL = process.env.FLIN_URL ?? assert.fail("set FLIN_URL to the URL of a running node");
+export const FLIN_URL =
+  process.env.FLIN_URL ?? assert.fail("set FLIN_URL to the URL of a running node");
 /** The tests of a suite mostly wait, so they overlap. */
 export const SUITE = { concurrency: 4, timeout: 120_000 };
 
@@ -56,7 +57,12 @@ export class Fixture {
     const relay = await Relay.start(FLIN_URL);
     this.defer(() => relay.close());
     const client = this.connect(relay.url, options);
-    return { relay, client, queue: client.queue(this.queue.name), topic: client.topic(this.topic.name) };
+    return {
+      relay,
+      client,
+      queue: client.queue(this.queue.name),
+      topic: client.topic(this.topic.name),
+    };
   }
 
   work(handle: (job: Job) => unknown, options: WorkOptions = {}, queue = this.queue): Running {
@@ -65,7 +71,11 @@ export class Fixture {
     );
   }
 
-  consume(handle: (entry: Entry) => unknown, options: ConsumeOptions = {}, topic = this.topic): Running {
+  consume(
+    handle: (entry: Entry) => unknown,
+    options: ConsumeOptions = {},
+    topic = this.topic,
+  ): Running {
     return this.#start((signal) => topic.consume("readers", handle, { ...options, signal }));
   }
 
@@ -85,7 +95,9 @@ export class Fixture {
   }
 
   async untilEmpty(): Promise<void> {
-    await until(async () => Object.values(await this.queue.lengths()).every((count) => count === 0));
+    await until(async () =>
+      Object.values(await this.queue.lengths()).every((count) => count === 0),
+    );
   }
 
   async untilDead(): Promise<void> {

@@ -12,7 +12,10 @@ describe("a queue", SUITE, () => {
       ["", ""],
       [new Uint8Array([9, 1, 2, 255]).subarray(1), Buffer.from([1, 2, 255])],
       [new Uint8Array([1, 255]).buffer, Buffer.from([1, 255])],
-      [{ to: "ada", cc: undefined, at: new Date(0) }, '{"to":"ada","at":"1970-01-01T00:00:00.000Z"}'],
+      [
+        { to: "ada", cc: undefined, at: new Date(0) },
+        '{"to":"ada","at":"1970-01-01T00:00:00.000Z"}',
+      ],
       [[1, null, {}], "[1,null,{}]"],
       [runInNewContext("({ realm: {} })"), '{"realm":{}}'],
       [12, "12"],
@@ -29,7 +32,16 @@ describe("a queue", SUITE, () => {
     const cycle: unknown[] = [];
     cycle.push(cycle);
     const opaque = new (class {})();
-    const values = [NaN, Infinity, () => {}, Symbol(), new Map([[1, 2]]), new Set([1]), /x/, new Error("x")];
+    const values = [
+      NaN,
+      Infinity,
+      () => {},
+      Symbol(),
+      new Map([[1, 2]]),
+      new Set([1]),
+      /x/,
+      new Error("x"),
+    ];
     values.push(Promise.resolve() as never, new Date(NaN) as never, new Float32Array(1) as never);
 
     const nested = [...values, 1n, Buffer.from("x"), opaque].map((value) => ({ value }));
@@ -56,9 +68,13 @@ describe("a queue", SUITE, () => {
       ["options", /must be an object/],
     ];
 
-    for (const [options, message] of mistakes)
+    for (const [options, message] of mistakes) {
       await assert.rejects(queue.push("x", options as never), message);
-    await assert.rejects(queue.pushMany([{ payload: "fine" }, { data: "x" } as never]), /use payload/);
+    }
+    await assert.rejects(
+      queue.pushMany([{ payload: "fine" }, { data: "x" } as never]),
+      /use payload/,
+    );
     await assert.rejects(queue.configure({ retryDelay: 1 } as never), /use retryDelayMs/);
     await assert.rejects(
       queue.work(function* () {}),
@@ -83,9 +99,18 @@ describe("a queue", SUITE, () => {
     const { queue } = new Fixture(context);
     const first = await queue.add("a", { id: "ada", unique: true });
     assert.equal(first.outcome, "added");
-    assert.deepEqual(await queue.add("b", { id: "ada", unique: true }), { ...first, outcome: "duplicate" });
+    assert.deepEqual(await queue.add("b", { id: "ada", unique: true }), {
+      ...first,
+      outcome: "duplicate",
+    });
 
-    const options = { id: "ada", replace: true, delayMs: 60_000, priority: 3, headers: { by: "eve" } };
+    const options = {
+      id: "ada",
+      replace: true,
+      delayMs: 60_000,
+      priority: 3,
+      headers: { by: "eve" },
+    };
     const second = await queue.add({ n: 2 }, options);
     const found = await queue.find("ada");
     assert.equal(second.outcome, "replaced");
@@ -122,7 +147,9 @@ describe("a queue", SUITE, () => {
   test("says which messages of a batch did not fit", async (context) => {
     const { queue } = new Fixture(context);
     await queue.configure({ maxLength: 2 });
-    const error = await queue.pushMany(range(3).map((payload) => ({ payload }))).catch((error) => error);
+    const error = await queue
+      .pushMany(range(3).map((payload) => ({ payload })))
+      .catch((error) => error);
 
     assert.ok(error instanceof BatchError);
     assert.deepEqual(
@@ -158,7 +185,10 @@ describe("a queue", SUITE, () => {
   test("changes and returns its settings", async (context) => {
     const { queue } = new Fixture(context);
     const defaults = await queue.settings();
-    assert.deepEqual([defaults.paused, defaults.schedule, defaults.retryDelayMs], [false, "", 1000]);
+    assert.deepEqual(
+      [defaults.paused, defaults.schedule, defaults.retryDelayMs],
+      [false, "", 1000],
+    );
 
     const changes = { maxLeased: 4, dropOldest: true, deadRetentionMs: 5000, schedule: "@yearly" };
     await queue.configure({ ...changes, schedulePayload: [1] });

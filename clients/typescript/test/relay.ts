@@ -17,7 +17,9 @@ export class Relay {
   static async start(target: string): Promise<Relay> {
     const relay = new Relay();
     const { hostname, port } = new URL(target);
-    relay.#server.on("connection", (client) => relay.#pipe(client, connect(Number(port), hostname)));
+    relay.#server.on("connection", (client) =>
+      relay.#pipe(client, connect(Number(port), hostname)),
+    );
     await once(relay.#server.listen(0, "127.0.0.1"), "listening");
 
     const url = new URL(target);
@@ -40,8 +42,11 @@ export class Relay {
       const request = data.toString("latin1");
       this.requests += request;
       const reply = this.intercept(request);
-      if (reply) client.write(reply);
-      else if (!this.dropsRequests) node.write(data);
+      if (reply) {
+        client.write(reply);
+      } else if (!this.dropsRequests) {
+        node.write(data);
+      }
     });
     node.on("data", (data: Buffer) => this.dropsReplies || client.write(data));
   }

@@ -5,7 +5,12 @@ import { describe, type TestContext, test } from "node:test";
 import { Fixture, SUITE, until } from "./fixture.js";
 
 /** Starts a worker process, and waits until its handler has begun a job. */
-async function startWorker(context: TestContext, handlerResult: string, options: string, setup = "") {
+async function startWorker(
+  context: TestContext,
+  handlerResult: string,
+  options: string,
+  setup = "",
+) {
   const fixture = new Fixture(context);
   await fixture.queue.push("x");
   const program = `
@@ -20,7 +25,9 @@ async function startWorker(context: TestContext, handlerResult: string, options:
   const child = spawn(process.execPath, ["-e", program], { cwd: __dirname });
   fixture.defer(() => child.kill("SIGKILL"));
   const worker = { child, fixture, output: "", closed: once(child, "close") };
-  for (const stream of [child.stdout, child.stderr]) stream.on("data", (data) => (worker.output += data));
+  for (const stream of [child.stdout, child.stderr]) {
+    stream.on("data", (data) => (worker.output += data));
+  }
 
   await until(() => worker.output.includes("started"));
   return worker;

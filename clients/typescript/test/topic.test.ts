@@ -86,7 +86,9 @@ describe("a consumer", SUITE, () => {
     await topic.publish("", { eur: [1] });
     const seen: unknown[] = [];
 
-    fixture.consume((entry) => seen.push([entry.key, entry.deleted, entry.fields.get("eur")?.toString()]));
+    fixture.consume((entry) =>
+      seen.push([entry.key, entry.deleted, entry.fields.get("eur")?.toString()]),
+    );
     await until(() => seen.length >= 3);
     assert.deepEqual(seen, [
       ["gold", false, "71"],

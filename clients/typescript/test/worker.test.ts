@@ -147,7 +147,9 @@ describe("a worker", SUITE, () => {
     await fixture.queue.pushMany(range(3).map((n) => ({ payload: n, id: `id-${n}` })));
     const jobs: Job[] = [];
 
-    fixture.work((job) => setTimeout(3000, jobs.push(job), { signal: job.lost }), { concurrency: 4 });
+    fixture.work((job) => setTimeout(3000, jobs.push(job), { signal: job.lost }), {
+      concurrency: 4,
+    });
     await until(() => jobs.length === 3);
     await fixture.queue.cancel("id-1");
     await fixture.untilEmpty();

@@ -75,7 +75,7 @@ export class Lease {
   #isStopping = false;
 
   constructor(taken: Taken, sentAt: number, receivedAt: number) {
-    const [number, receipt, , , , leaseMs, timeoutMs] = taken;
+    const [number, receipt, _payload, _deliveries, _headers, leaseMs, timeoutMs] = taken;
     this.taken = taken;
     this.number = number;
     this.receipt = receipt.toString();
@@ -94,7 +94,10 @@ export class Lease {
     return this.durationMs / RENEWALS_PER_LEASE;
   }
 
-  /** A handler that blocks the event loop cannot be renewed, so it needs most of the lease. */
+  /**
+   * The age up to which a lease is fresh enough for its job to start. The worker cannot renew a
+   * lease while a handler blocks the event loop, so most of the lease must be left.
+   */
   get freshMs(): number {
     return this.durationMs / 5;
   }
@@ -123,7 +126,9 @@ export class Lease {
   }
 
   #abortIfLost(): void {
-    if (this.lostReason) this.#lost?.abort(new DOMException(LOST_MESSAGES[this.lostReason], "AbortError"));
+    if (this.lostReason) {
+      this.#lost?.abort(new DOMException(LOST_MESSAGES[this.lostReason], "AbortError"));
+    }
   }
 }
 
@@ -145,7 +150,7 @@ export class LeasedJob implements Job {
   declare readonly lost: AbortSignal;
 
   constructor(lease: Lease) {
-    const [, , payload, deliveries, headers] = lease.taken;
+    const [_number, _receipt, payload, deliveries, headers] = lease.taken;
     this.#lease = lease;
     this.id = lease.number;
     this.payload = payload;

@@ -92,8 +92,11 @@ function encodeOptions(options: MessageOptions): Argument[] {
   const unique = checkBoolean("unique", options.unique ?? false);
   const replace = checkBoolean("replace", options.replace ?? false);
   const timeoutMs = checkDuration("timeoutMs", options.timeoutMs ?? 0);
+
   if ((unique || replace) && id == null) throw new TypeError("unique and replace require an id");
-  if (unique && replace) throw new TypeError("unique and replace exclude each other, so set only one");
+  if (unique && replace) {
+    throw new TypeError("unique and replace exclude each other, so set only one");
+  }
 
   const args: Argument[] = [];
   if (id != null) args.push("ID", checkName("id", id));
@@ -105,7 +108,8 @@ function encodeOptions(options: MessageOptions): Argument[] {
   if (ttlMs != null) args.push("TTL", checkDuration("ttlMs", ttlMs));
   if (timeoutMs > 0) args.push("TIMEOUT", timeoutMs);
 
-  for (const [name, value] of headers == null ? [] : toPairs("headers", headers)) {
+  const headerPairs = headers == null ? [] : toPairs("headers", headers);
+  for (const [name, value] of headerPairs) {
     if (typeof value !== "string" && typeof value !== "number" && !types.isUint8Array(value)) {
       throw wrongType(`header ${name}`, "a string, a number or bytes", value);
     }

@@ -55,11 +55,15 @@ export class Outcomes {
     if (this.#batches.size === 0) setImmediate(() => this.flush());
 
     const key = outcome === DONE ? "" : JSON.stringify(outcome);
-    const batch = this.#batches.get(key) ?? { outcome, leases: [] };
-    this.#batches.set(key, batch);
+    let batch = this.#batches.get(key);
+    if (!batch) {
+      batch = { outcome, leases: [] };
+      this.#batches.set(key, batch);
+    }
     batch.leases.push(lease);
 
-    if (batch.leases.length === BATCH_LENGTH_MAX || now - this.#flushedAt > BATCH_WINDOW_MS) this.flush();
+    const isFull = batch.leases.length === BATCH_LENGTH_MAX;
+    if (isFull || now - this.#flushedAt > BATCH_WINDOW_MS) this.flush();
   }
 
   flush(): void {
@@ -77,25 +81,38 @@ export class Outcomes {
     const command = outcome.kind === "done" ? "Q.ACK" : "Q.NACK";
     const args = [this.#queue, ...toArguments(outcome), ...leases.map((lease) => lease.receipt)];
     const deadline = performance.now() + this.#cluster.callTimeoutMs;
-    try {
-      const { value, wasRetried } = await this.#connection.send<string>(command, args, { deadline });
 
-      // An earlier attempt may have used the receipts, and a lost job's receipt is usually void.
+    try {
+      const { value, wasRetried } = await this.#connection.send<string>(command, args, {
+        deadline,
+      });
+
+      // An earlier attempt may have used the receipts, and a lost job's receipt is usually invalid.
       const missed = leases.length - Number(value);
       if (missed > 0 && !wasRetried && outcome.kind !== "lost") {
         const problem = `${command} came too late for ${missed} of ${this.#describe(leases)}`;
-        this.#cluster.report(new Notice(`${problem}: a job whose lease has expired will run again`));
+        this.#cluster.report(
+          new Notice(`${problem}: a job whose lease has expired will run again`),
+        );
       }
     } catch (cause) {
       await this.#recover(command, outcome, leases, cause);
     }
   }
 
-  async #recover(command: string, outcome: Outcome, leases: Lease[], cause: unknown): Promise<void> {
+  /** Handles a failed command, by trying the outcome's fallback if it has one. */
+  async #recover(
+    command: string,
+    outcome: Outcome,
+    leases: Lease[],
+    cause: unknown,
+  ): Promise<void> {
     const problem = `${command} failed for ${this.#describe(leases)} (${describeError(cause)})`;
     const fallback = isReply(cause) && toFallback(outcome, cause);
     if (!fallback) {
-      this.#cluster.report(new Notice(`${problem}; they may run again when their leases expire`, { cause }));
+      this.#cluster.report(
+        new Notice(`${problem}; they may run again when their leases expire`, { cause }),
+      );
     } else if (outlastsTtl(cause) && leases.length > 1) {
       // The delay may exceed the time to live of only some of the messages.
       await Promise.all(leases.map((lease) => this.#send(outcome, [lease])));
@@ -115,7 +132,9 @@ export class Outcomes {
 
 /** Returns the closest outcome to try after the node has rejected this one, if there is any. */
 function toFallback(outcome: Outcome, rejection: Error): Outcome | undefined {
-  if (outcome.kind === "done" || outcome.kind === "failed" || outcome.kind === "lost") return undefined;
+  if (outcome.kind === "done" || outcome.kind === "failed" || outcome.kind === "lost") {
+    return undefined;
+  }
 
   if (outcome.kind === "postponed" && outlastsTtl(rejection)) {
     return { kind: "dead", reason: `${outcome.reason}, but the job would expire before then` };

@@ -16,7 +16,12 @@ import {
   type MessageOptions,
   needsAdd,
 } from "./message.js";
-import { decodeSettings, encodeSettings, type QueueSettings, type QueueSettingsUpdate } from "./settings.js";
+import {
+  decodeSettings,
+  encodeSettings,
+  type QueueSettings,
+  type QueueSettingsUpdate,
+} from "./settings.js";
 import { parseWorkOptions, Worker, type WorkOptions } from "./worker.js";
 
 const PUSH_OPTIONS = [...MESSAGE_OPTIONS, "signal"];
@@ -76,13 +81,15 @@ export class Queue {
     const limit = this.#cluster.beginCall(options, PUSH_OPTIONS);
     if (needsAdd(options)) return (await this.add(payload, options)).number;
 
-    return String(await this.#cluster.call("Q.PUSH", [this.name, ...encodeForPush(payload, options)], limit));
+    const args = [this.name, ...encodeForPush(payload, options)];
+    return String(await this.#cluster.call("Q.PUSH", args, limit));
   }
 
   /** Like `push`, but also says whether the message was a duplicate or replaced another one. */
   async add(payload: Payload, options: PushOptions = {}): Promise<PushResult> {
     const limit = this.#cluster.beginCall(options, PUSH_OPTIONS);
-    const [result] = unwrapBatch(await this.#addChunk([encodeForAdd(payload, options)], limit));
+    const message = encodeForAdd(payload, options);
+    const [result] = unwrapBatch(await this.#addChunk([message], limit));
     return result as PushResult;
   }
 
@@ -101,20 +108,29 @@ export class Queue {
     for (const chunk of toChunks(encoded)) {
       const added = await this.#addChunk(chunk, limit);
       results.push(...added);
+
+      // Later messages could overtake a failed one in its group, so they are not sent.
       if (added.some((result) => result.status === "rejected")) break;
     }
 
     if (results.length < encoded.length) {
       const reason = new Error("the message was not sent, because an earlier one failed");
-      while (results.length < encoded.length) results.push({ status: "rejected", reason });
+      while (results.length < encoded.length) {
+        results.push({ status: "rejected", reason });
+      }
     }
     return unwrapBatch(results);
   }
 
-  async #addChunk(chunk: EncodedMessage[], limit: Limit): Promise<PromiseSettledResult<PushResult>[]> {
+  async #addChunk(
+    chunk: EncodedMessage[],
+    limit: Limit,
+  ): Promise<PromiseSettledResult<PushResult>[]> {
     try {
       const args = [this.name, ...chunk.flatMap((message) => message.args)];
-      return (await this.#cluster.call<AddReply>("Q.ADD", args, limit)).map((reply) => {
+      const replies = await this.#cluster.call<AddReply>("Q.ADD", args, limit);
+
+      return replies.map((reply) => {
         if (!Array.isArray(reply)) return { status: "rejected", reason: reply };
 
         const outcome = String(reply[1]) as PushResult["outcome"];
@@ -128,11 +144,8 @@ export class Queue {
   /** Looks up a message by the `id` that it was pushed with. Returns null if there is none. */
   async find(id: string, options: CallOptions = {}): Promise<FoundMessage | null> {
     const limit = this.#cluster.beginCall(options);
-    const reply = await this.#cluster.call<unknown[] | null>(
-      "Q.FIND",
-      [this.name, checkName("id", id)],
-      limit,
-    );
+    const args = [this.name, checkName("id", id)];
+    const reply = await this.#cluster.call<unknown[] | null>("Q.FIND", args, limit);
     if (!reply) return null;
 
     const fields = toMap(reply);
@@ -156,7 +169,8 @@ export class Queue {
    */
   async cancel(id: string, options: CallOptions = {}): Promise<boolean> {
     const limit = this.#cluster.beginCall(options);
-    return Number(await this.#cluster.call("Q.CANCEL", [this.name, checkName("id", id)], limit)) > 0;
+    const removed = await this.#cluster.call("Q.CANCEL", [this.name, checkName("id", id)], limit);
+    return Number(removed) > 0;
   }
 
   /**
@@ -167,7 +181,8 @@ export class Queue {
     const limit = this.#cluster.beginCall(options);
     if (!/^\d+$/.test(number)) throw wrongType("number", "the result of a push", number);
 
-    return Number(await this.#cluster.call("Q.REMOVE", [this.name, number], limit)) > 0;
+    const removed = await this.#cluster.call("Q.REMOVE", [this.name, number], limit);
+    return Number(removed) > 0;
   }
 
   /** Stops deliveries to all workers. Running jobs continue, and messages can still be pushed. */
@@ -186,23 +201,27 @@ export class Queue {
   }
 
   async settings(options: CallOptions = {}): Promise<QueueSettings> {
-    return decodeSettings(
-      await this.#cluster.call("Q.CONFIG", [this.name], this.#cluster.beginCall(options)),
-    );
+    const limit = this.#cluster.beginCall(options);
+    return decodeSettings(await this.#cluster.call("Q.CONFIG", [this.name], limit));
   }
 
   /** Returns the number of messages in each state. */
   async lengths(options: CallOptions = {}): Promise<QueueLengths> {
     const limit = this.#cluster.beginCall(options);
     const counts = toMap(await this.#cluster.call<unknown[]>("Q.LEN", [this.name], limit));
-    const count = (state: string) => Number(counts.get(state));
-    return { ready: count("ready"), leased: count("leased"), delayed: count("delayed"), dead: count("dead") };
+    return {
+      ready: Number(counts.get("ready")),
+      leased: Number(counts.get("leased")),
+      delayed: Number(counts.get("delayed")),
+      dead: Number(counts.get("dead")),
+    };
   }
 
   /**
    * Calls `handle` for each message, and keeps running through failovers. If `handle` returns, the
    * message is acknowledged. If it throws, the message is redelivered after the queue's retry
-   * delay. `RetryAfter` and `Permanent` override that. Returning an error is the same as throwing it.
+   * delay. `RetryAfter` and `Permanent` override that. Returning an error is the same as throwing
+   * it.
    *
    * When `signal` aborts, or by default on SIGTERM or SIGINT, the method finishes the running jobs
    * and returns. It rejects on an error that retrying cannot fix, such as a wrong password.
@@ -216,11 +235,13 @@ export class Queue {
   }
 }
 
+/** Splits messages into requests. An oversized message gets a request to itself. */
 function* toChunks(messages: EncodedMessage[]): Generator<EncodedMessage[]> {
   let chunk: EncodedMessage[] = [];
   let bytes = 0;
   for (const message of messages) {
-    if (chunk.length === BATCH_LENGTH_MAX || (chunk.length > 0 && bytes + message.bytes > BATCH_BYTES_MAX)) {
+    const fits = chunk.length < BATCH_LENGTH_MAX && bytes + message.bytes <= BATCH_BYTES_MAX;
+    if (!fits && chunk.length > 0) {
       yield chunk;
       chunk = [];
       bytes = 0;

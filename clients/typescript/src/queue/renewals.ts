@@ -12,7 +12,12 @@ export class Renewals {
   readonly #onLost: (lease: Lease) => void;
 
   /** `onLost` is called for each lease that the node no longer knows. */
-  constructor(connection: Connection, queue: string, report: Report, onLost: (lease: Lease) => void) {
+  constructor(
+    connection: Connection,
+    queue: string,
+    report: Report,
+    onLost: (lease: Lease) => void,
+  ) {
     this.#connection = connection;
     this.#queue = queue;
     this.#report = report;
@@ -26,10 +31,14 @@ export class Renewals {
     for (const lease of leases) {
       lease.renewAt = now + lease.renewalIntervalMs;
 
-      // Durations differ only after a change to the queue's settings.
+      // The leases in a batch must have the same duration. Durations only differ after a change to
+      // the queue's settings.
       const batch = batches.at(-1);
-      if (batch?.[0]?.durationMs === lease.durationMs && batch.length < BATCH_LENGTH_MAX) batch.push(lease);
-      else batches.push([lease]);
+      if (batch?.[0]?.durationMs === lease.durationMs && batch.length < BATCH_LENGTH_MAX) {
+        batch.push(lease);
+      } else {
+        batches.push([lease]);
+      }
     }
 
     await Promise.all(batches.map((batch) => this.#extend(batch, deadline)));
@@ -44,18 +53,26 @@ export class Renewals {
       const held = leases.filter((lease) => lease.isHeld);
 
       if (renewed === leases.length) {
-        for (const lease of held) lease.confirmedAt = Math.max(lease.confirmedAt, sentAt);
+        for (const lease of held) {
+          lease.confirmedAt = Math.max(lease.confirmedAt, sentAt);
+        }
       } else if (renewed === 0) {
-        for (const lease of held) this.#onLost(lease);
+        for (const lease of held) {
+          this.#onLost(lease);
+        }
       } else {
         // The reply does not say which leases are gone, so the two halves are renewed separately.
         const middle = Math.ceil(held.length / 2);
-        const halves = [held.slice(0, middle), held.slice(middle)].filter((half) => half.length > 0);
+        const halves = [held.slice(0, middle), held.slice(middle)].filter(
+          (half) => half.length > 0,
+        );
         await Promise.all(halves.map((half) => this.#extend(half, deadline)));
       }
     } catch (cause) {
       // If the cluster is unreachable, the worker reports each lease when it expires.
-      if (isReply(cause)) this.#report(new Error(`cannot renew the leases of ${this.#queue}`, { cause }));
+      if (isReply(cause)) {
+        this.#report(new Error(`cannot renew the leases of ${this.#queue}`, { cause }));
+      }
     }
   }
 }

@@ -1,7 +1,13 @@
 /** A queue's settings, and their encoding for Q.CONFIG. */
 
 import { type Argument, encodePayload, type Payload, toMap } from "../encoding.js";
-import { checkBoolean, checkDuration, checkInteger, checkOptions, checkString } from "../validation.js";
+import {
+  checkBoolean,
+  checkDuration,
+  checkInteger,
+  checkOptions,
+  checkString,
+} from "../validation.js";
 
 export interface QueueSettings {
   /** The number of attempts after which a message becomes a dead letter, or 0 for no limit. */
@@ -74,10 +80,14 @@ const CODECS: { [Name in keyof QueueSettings]: Codec<QueueSettings[Name]> } = {
 export function encodeSettings(settings: QueueSettingsUpdate): Argument[] {
   checkOptions("the settings", settings, Object.keys(CODECS));
 
-  return Object.entries(CODECS).flatMap(([name, codec]) => {
+  const args: Argument[] = [];
+  for (const [name, codec] of Object.entries(CODECS)) {
     const value = settings[name as keyof QueueSettings];
-    return value === undefined ? [] : [toKebabCase(name), codec.encode(name, value)];
-  });
+    if (value !== undefined) {
+      args.push(toKebabCase(name), codec.encode(name, value));
+    }
+  }
+  return args;
 }
 
 export function decodeSettings(reply: (Buffer | string)[]): QueueSettings {

@@ -22,7 +22,14 @@ import {
   TAKE_WAIT_MS_MIN,
 } from "../constants.js";
 import { BATCH_LENGTH_MAX } from "../encoding.js";
-import { describeError, findVerdict, Notice, Permanent, RetryAfter, throwIfError } from "../errors.js";
+import {
+  describeError,
+  findVerdict,
+  Notice,
+  Permanent,
+  RetryAfter,
+  throwIfError,
+} from "../errors.js";
 import { noteAbandonedHandler, noteAbandonedHandlerEnded, type StopOptions } from "../signals.js";
 import { checkDuration, checkInteger, checkOptions } from "../validation.js";
 import { Alarm, Condition, nextTurn, onAbort } from "../waiting.js";
@@ -30,15 +37,26 @@ import { type Job, Lease, LeasedJob, LOST_MESSAGES, type LostReason, type Taken 
 import { DONE, type Outcome, Outcomes } from "./outcomes.js";
 import { Renewals } from "./renewals.js";
 
-/** How long handlers may keep the event loop before the worker lets it read sockets and signals. */
+/** How long handlers may occupy the event loop before the worker yields to sockets and signals. */
 const BURST_MS = 10;
-/** The node's deadline for a job precedes the worker's by the time that the take's reply took. */
+/**
+ * The node starts a job's time limit before the worker receives the job, so it ends the lease
+ * slightly early. A lease that is lost this close to the deadline counts as a timeout.
+ */
 const TIMEOUT_SKEW_MS = 100;
 /** Takes pause while there are more unconfirmed outcomes than this per slot. */
 const PENDING_OUTCOMES_PER_SLOT = 2;
 
-const NOT_STARTED: Outcome = { kind: "returned", delayMs: 0, reason: "the worker was shutting down" };
-const SHUT_DOWN: Outcome = { kind: "returned", delayMs: SHUTDOWN_DELAY_MS, reason: LOST_MESSAGES.shutdown };
+const NOT_STARTED: Outcome = {
+  kind: "returned",
+  delayMs: 0,
+  reason: "the worker was shutting down",
+};
+const SHUT_DOWN: Outcome = {
+  kind: "returned",
+  delayMs: SHUTDOWN_DELAY_MS,
+  reason: LOST_MESSAGES.shutdown,
+};
 const LEASE_LOST: Outcome = { kind: "lost", reason: LOST_MESSAGES.lease };
 
 export interface WorkOptions extends StopOptions {
@@ -65,7 +83,14 @@ interface WorkerSettings {
   shutdownTimeoutMs: number;
 }
 
-const WORK_OPTIONS = ["concurrency", "leaseMs", "timeoutMs", "shutdownTimeoutMs", "signal", "handleSignals"];
+const WORK_OPTIONS = [
+  "concurrency",
+  "leaseMs",
+  "timeoutMs",
+  "shutdownTimeoutMs",
+  "signal",
+  "handleSignals",
+];
 
 export function parseWorkOptions(options: WorkOptions): WorkerSettings {
   checkOptions("the options", options, WORK_OPTIONS);
@@ -120,9 +145,12 @@ export class Worker {
     this.#stop = stop;
     this.#takeConnection = new Connection(cluster.seeds);
     this.#controlConnection = new Connection(cluster.seeds);
-    this.#outcomes = new Outcomes(cluster, this.#controlConnection, queue, () => this.#changed.notify());
+    this.#outcomes = new Outcomes(cluster, this.#controlConnection, queue, () =>
+      this.#changed.notify(),
+    );
     this.#renewals = new Renewals(this.#controlConnection, queue, cluster.report, (lease) => {
-      this.#lose(lease, performance.now() >= lease.deadline - TIMEOUT_SKEW_MS ? "timeout" : "lease");
+      const isOverdue = performance.now() >= lease.deadline - TIMEOUT_SKEW_MS;
+      this.#lose(lease, isOverdue ? "timeout" : "lease");
     });
   }
 
@@ -158,12 +186,14 @@ export class Worker {
 
     while (true) {
       await this.#changed.until(() => this.#isStopping || this.#hasCapacity());
+
       // Handlers that end in the same turn share one take.
       await nextTurn();
       if (this.#isStopping) return;
 
       const count = Math.min(concurrency - this.#running.size, BATCH_LENGTH_MAX);
-      const args = [this.#queue, "COUNT", count, ...visible, "WAIT", blockMs, "ONCE", name, sequence];
+      const once = ["ONCE", name, sequence];
+      const args = [this.#queue, "COUNT", count, ...visible, "WAIT", blockMs, ...once];
       const options = { blockMs, retryArgs: [...args, "RETRY"] };
       const { value, sentAt } = await this.#takeConnection.send<Taken[]>("Q.TAKE", args, options);
 
@@ -204,21 +234,25 @@ export class Worker {
   }
 
   /**
-   * Gives each start a callback of its own. Node.js runs promise continuations between callbacks,
-   * so a handler that never really waits has ended before the next one starts.
+   * Starts each waiting job in a separate callback. Node.js runs promise continuations between
+   * callbacks, so a handler that does no I/O ends before the next handler starts.
    */
   #scheduleBurst(): void {
     const burst: Burst = {};
     this.#burst = burst;
-    for (let index = 0; index < this.#waiting.size; index++) setImmediate(() => this.#startNext(burst));
+    for (let index = 0; index < this.#waiting.size; index++) {
+      setImmediate(() => this.#startNext(burst));
+    }
   }
 
+  /** Starts the oldest waiting job, unless a newer burst has replaced this one. */
   #startNext(burst: Burst): void {
     const [lease] = this.#waiting;
     if (burst !== this.#burst || !lease) return;
 
     const now = performance.now();
     burst.endsAt ??= now + BURST_MS;
+
     if (now >= lease.deadline) {
       this.#lose(lease, "timeout");
     } else if (now >= lease.startBy) {
@@ -232,8 +266,8 @@ export class Worker {
   }
 
   /**
-   * Renews all leases, and starts no handler until the node has replied. This also settles whether
-   * a lease is really as old as its take, which may have spent most of its time waiting.
+   * Renews all leases, and starts no handler until the node has replied. A lease may look old only
+   * because its take waited for a long time, and the renewal shows whether it is still valid.
    */
   async #refresh(deadline: number): Promise<void> {
     this.#burst = undefined;
@@ -251,12 +285,15 @@ export class Worker {
   async #run(lease: Lease, startedAt: number): Promise<void> {
     this.#waiting.delete(lease);
     this.#running.add(lease);
+
+    // The worker's time limit only applies if the node has not set one.
     if (lease.deadline === Infinity) lease.deadline = startedAt + this.#settings.timeoutMs;
     this.#alarm.set(Math.min(lease.deadline, lease.expiresAt));
     this.#changed.notify();
 
     let outcome = DONE;
     try {
+      // The local variable keeps the handler from receiving the worker as `this`.
       const handle = this.#handle;
       throwIfError(await handle(new LeasedJob(lease)));
     } catch (error) {
@@ -279,12 +316,16 @@ export class Worker {
 
   #toOutcome(lease: Lease, cause: unknown): Outcome {
     const verdict = findVerdict(cause);
-    if (verdict instanceof RetryAfter)
+    if (verdict instanceof RetryAfter) {
       return { kind: "postponed", delayMs: verdict.delayMs, reason: verdict.message };
+    }
 
     // A lost job has already been reported, and its handler was asked to abort.
-    if (!(lease.lostReason && (cause as Error | undefined)?.name === "AbortError")) {
-      this.#cluster.report(new Error(`job ${lease.number} of ${this.#queue} has failed`, { cause }));
+    const isAbortError = (cause as Error | undefined)?.name === "AbortError";
+    if (!lease.lostReason || !isAbortError) {
+      this.#cluster.report(
+        new Error(`job ${lease.number} of ${this.#queue} has failed`, { cause }),
+      );
     }
 
     if (verdict instanceof Permanent) return { kind: "dead", reason: verdict.message };
@@ -297,9 +338,16 @@ export class Worker {
 
     const message = LOST_MESSAGES[reason];
     const now = performance.now();
-    if (reason === "timeout") this.#outcomes.add(lease, { kind: "lost", reason: message }, now);
-    if (reason === "shutdown") this.#outcomes.add(lease, SHUT_DOWN, now);
-    if (this.#waiting.delete(lease) && reason === "lease") this.#outcomes.add(lease, LEASE_LOST, now);
+    const wasWaiting = this.#waiting.delete(lease);
+
+    // A running job that has lost its lease is only returned once its handler has ended.
+    if (reason === "timeout") {
+      this.#outcomes.add(lease, { kind: "lost", reason: message }, now);
+    } else if (reason === "shutdown") {
+      this.#outcomes.add(lease, SHUT_DOWN, now);
+    } else if (wasWaiting) {
+      this.#outcomes.add(lease, LEASE_LOST, now);
+    }
 
     this.#cluster.report(new Notice(`giving up job ${lease.number} of ${this.#queue}: ${message}`));
     lease.lose(reason);
@@ -316,10 +364,18 @@ export class Worker {
     // Leases that are almost due are renewed early, so that they share a command.
     const held = this.#heldLeases();
     const due = held.filter((lease) => lease.renewAt - now < lease.renewalIntervalMs / 2);
-    const deadline = due.reduce((latest, lease) => Math.max(latest, lease.expiresAt), now);
+
+    // The renewal is retried until the last of these leases has expired.
+    let deadline = now;
+    for (const lease of due) {
+      deadline = Math.max(deadline, lease.expiresAt);
+    }
     void this.#renewals.renew(due, deadline);
 
-    this.#nextRenewalAt = held.reduce((earliest, lease) => Math.min(earliest, lease.renewAt), Infinity);
+    this.#nextRenewalAt = Infinity;
+    for (const lease of held) {
+      this.#nextRenewalAt = Math.min(this.#nextRenewalAt, lease.renewAt);
+    }
     this.#alarm.set(this.#nextRenewalAt);
   }
 
@@ -328,9 +384,13 @@ export class Worker {
     const now = performance.now();
     let next = Infinity;
     for (const lease of this.#running) {
-      if (now >= lease.deadline) this.#lose(lease, "timeout");
-      else if (now >= lease.expiresAt) this.#lose(lease, "lease");
-      else if (now >= this.#shutdownAt) this.#lose(lease, "shutdown");
+      if (now >= lease.deadline) {
+        this.#lose(lease, "timeout");
+      } else if (now >= lease.expiresAt) {
+        this.#lose(lease, "lease");
+      } else if (now >= this.#shutdownAt) {
+        this.#lose(lease, "shutdown");
+      }
 
       // Nothing can end a handler that ignores its signal, so it only loses its slot.
       const abandonAt = Math.min(lease.deadline + ABANDON_AFTER_MS, this.#shutdownAt);
@@ -345,7 +405,9 @@ export class Worker {
     }
 
     this.#renewDue(now);
-    if (this.#running.size + this.#waiting.size > 0) this.#alarm.set(Math.min(next, this.#nextRenewalAt));
+    if (this.#running.size + this.#waiting.size > 0) {
+      this.#alarm.set(Math.min(next, this.#nextRenewalAt));
+    }
     this.#changed.notify();
   }
 
@@ -356,12 +418,16 @@ export class Worker {
     this.#alarm.set(this.#shutdownAt);
 
     this.#giveBackWaiting(now);
-    for (const lease of this.#running) lease.announceStop();
+    for (const lease of this.#running) {
+      lease.announceStop();
+    }
     this.#changed.notify();
   }
 
   #giveBackWaiting(now: number): void {
-    for (const lease of this.#waiting) this.#outcomes.add(lease, NOT_STARTED, now);
+    for (const lease of this.#waiting) {
+      this.#outcomes.add(lease, NOT_STARTED, now);
+    }
     this.#waiting.clear();
   }
 }

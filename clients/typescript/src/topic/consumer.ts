@@ -67,7 +67,9 @@ interface ConsumerSettings {
   start: string;
 }
 
-export function parseConsumeOptions(options: ConsumeOptions): Pick<ConsumerSettings, "sessionMs" | "start"> {
+export function parseConsumeOptions(
+  options: ConsumeOptions,
+): Pick<ConsumerSettings, "sessionMs" | "start"> {
   checkOptions("the options", options, ["sessionMs", "start", "signal", "handleSignals"]);
 
   const sessionMs = checkDuration(
@@ -146,11 +148,16 @@ export class Consumer {
     // fails, the handover is only slower.
     const limit = { signal: this.#giveUp.signal };
     this.#connection.send("T.DRAIN", this.#member, limit).catch(() => {});
-    for (const assignment of this.#assignments.values()) this.#end(assignment);
+    for (const assignment of this.#assignments.values()) {
+      this.#end(assignment);
+    }
 
+    // The heartbeats continue until the handlers have ended and all shards are released.
     await this.#changed.until(() => this.#runningHandlers === 0);
     const timer = setTimeout(() => this.#giveUp.abort(), STOP_GRACE_MS);
-    await this.#changed.until(() => [...this.#assignments.values()].every(({ state }) => state === "done"));
+    await this.#changed.until(() =>
+      [...this.#assignments.values()].every(({ state }) => state === "done"),
+    );
     released.abort();
     await heartbeats;
 
@@ -158,7 +165,9 @@ export class Consumer {
       if (this.#failure || isMissingTopic(cause) || isMissingGroup(cause)) return;
 
       const why = describeError(this.#connection.lastError ?? cause);
-      this.#cluster.report(new Notice(`cannot leave group ${this.#settings.group} (${why})`, { cause }));
+      this.#cluster.report(
+        new Notice(`cannot leave group ${this.#settings.group} (${why})`, { cause }),
+      );
     });
 
     clearTimeout(timer);
@@ -180,16 +189,18 @@ export class Consumer {
     while (!signal.aborted) {
       const args = [...this.#member, "SESSION", sessionMs, "START", start];
       try {
-        const { value, sentAt } = await this.#connection.send<Buffer[][]>("T.JOIN", args, { signal });
+        const reply = await this.#connection.send<Buffer[][]>("T.JOIN", args, { signal });
         this.#isWaitingForTopic = false;
-        this.#reconcile(value);
-        this.#confirmSession(sentAt);
+        this.#reconcile(reply.value);
+        this.#confirmSession(reply.sentAt);
       } catch (error) {
         if (!isMissingTopic(error)) {
           this.#fail(error);
         } else if (!this.#isWaitingForTopic) {
           this.#isWaitingForTopic = true;
-          this.#cluster.report(new Notice(`topic ${topic} does not exist, waiting for it to be created`));
+          this.#cluster.report(
+            new Notice(`topic ${topic} does not exist, waiting for it to be created`),
+          );
           this.#reconcile([]);
 
           // Every entry of the future topic is newer than this consumer.
@@ -209,30 +220,40 @@ export class Consumer {
   #reconcile(shards: Buffer[][]): void {
     const listed = new Set<string>();
     for (const fields of shards.map(toMap)) {
-      const field = (name: string) => String(fields.get(name));
-      const key = `${field("shard")}/${field("generation")}`;
+      const shard = String(fields.get("shard"));
+      const generation = String(fields.get("generation"));
+      const key = `${shard}/${generation}`;
       listed.add(key);
 
       const known = this.#assignments.get(key);
       const assignment = known ?? {
-        stream: field("stream"),
-        shard: field("shard"),
-        generation: field("generation"),
-        position: field("position"),
+        stream: String(fields.get("stream")),
+        shard,
+        generation,
+        position: String(fields.get("position")),
         ending: new AbortController(),
         state: "reading",
       };
-      if (field("wanted") === "1" || this.#stop.signal.aborted) this.#end(assignment);
+
+      // A shard is "wanted" if another member is waiting for it.
+      const isWanted = String(fields.get("wanted")) === "1";
+      if (isWanted || this.#stop.signal.aborted) this.#end(assignment);
+
       if (!known) {
         void this.#own(assignment);
         this.#assignments.set(key, assignment);
       }
     }
 
+    // The group no longer lists the shards that this member has released or lost.
     for (const [key, assignment] of this.#assignments) {
       if (listed.has(key)) continue;
-      if (assignment.state === "done") this.#assignments.delete(key);
-      else if (assignment.state === "reading") this.#lose(assignment);
+
+      if (assignment.state === "done") {
+        this.#assignments.delete(key);
+      } else if (assignment.state === "reading") {
+        this.#lose(assignment);
+      }
     }
   }
 
@@ -248,8 +269,9 @@ export class Consumer {
     this.#end(assignment);
     this.#cluster.report(
       new Notice(
-        `lost shard ${assignment.stream} in group ${this.#settings.group}, so its uncommitted entries will ` +
-          "be processed again; if handlers block the event loop, increase sessionMs",
+        `lost shard ${assignment.stream} in group ${this.#settings.group}, ` +
+          "so its uncommitted entries will be processed again; " +
+          "if handlers block the event loop, increase sessionMs",
       ),
     );
   }
@@ -257,12 +279,16 @@ export class Consumer {
   /** Reads a shard until the assignment ends, and then releases it. */
   async #own(assignment: Assignment): Promise<void> {
     // A handler may still be running from an earlier assignment of the same shard.
-    const earlier = [...this.#assignments.values()].filter(({ shard }) => shard === assignment.shard);
+    const earlier = [...this.#assignments.values()].filter(
+      ({ shard }) => shard === assignment.shard,
+    );
     await this.#changed.until(() => earlier.every(({ state }) => state === "done"));
 
     const connection = new Connection(this.#cluster.seeds);
     try {
-      while (!assignment.ending.signal.aborted) await this.#readBatch(connection, assignment);
+      while (!assignment.ending.signal.aborted) {
+        await this.#readBatch(connection, assignment);
+      }
       if (assignment.state === "reading") await this.#release(connection, assignment);
     } catch (error) {
       if (!isMissingTopic(error) && !isMissingGroup(error)) this.#fail(error);
@@ -278,20 +304,29 @@ export class Consumer {
     const { signal } = assignment.ending;
     try {
       const args = [stream, position, "COUNT", ENTRIES_PER_FETCH, "BLOCK", FETCH_WAIT_MS];
-      const fetched = await connection.send<Fetched[]>("T.FETCH", args, { signal, blockMs: FETCH_WAIT_MS });
+      const options = { signal, blockMs: FETCH_WAIT_MS };
+      const fetched = await connection.send<Fetched[]>("T.FETCH", args, options);
       const retryMs = await this.#process(assignment, fetched.value);
 
       if (assignment.position !== position) {
-        const { value, sentAt } = await connection.send("T.COMMIT", this.#progress(assignment), { signal });
-        if (String(value) === "0") this.#lose(assignment);
-        else this.#confirmSession(sentAt);
+        const progress = this.#progress(assignment);
+        const { value, sentAt } = await connection.send("T.COMMIT", progress, { signal });
+        if (String(value) === "0") {
+          this.#lose(assignment);
+        } else {
+          this.#confirmSession(sentAt);
+        }
       }
       if (retryMs > 0) await pause(retryMs, signal);
     } catch (error) {
       // The shard has been deleted, so its position means nothing in a new topic.
-      if (isMissingTopic(error)) this.#end(assignment);
-      else if (isMissingGroup(error)) this.#lose(assignment);
-      else if (!signal.aborted) throw error;
+      if (isMissingTopic(error)) {
+        this.#end(assignment);
+      } else if (isMissingGroup(error)) {
+        this.#lose(assignment);
+      } else if (!signal.aborted) {
+        throw error;
+      }
     }
   }
 
@@ -307,8 +342,10 @@ export class Consumer {
     const commitAt = performance.now() + this.#heartbeatMs;
 
     for (const [rawId, key, fields] of entries) {
-      while (!hasSession() && !signal.aborted)
+      // If the session may have expired, another member may own the shard by now.
+      while (!hasSession() && !signal.aborted) {
         await this.#changed.until(() => hasSession() || signal.aborted);
+      }
       if (signal.aborted) break;
 
       const id = rawId.toString();
@@ -318,7 +355,7 @@ export class Consumer {
           stream,
           id,
           key: key?.toString() ?? null,
-          deleted: !fields.length,
+          deleted: fields.length === 0,
           fields: toMap(fields),
         };
         throwIfError(await handle(entry));
@@ -328,7 +365,9 @@ export class Consumer {
 
         const isSkipped = verdict instanceof Permanent;
         const result = isSkipped ? "is skipped" : "will be retried";
-        this.#cluster.report(new Error(`entry ${id} of ${stream} has failed, and ${result}`, { cause }));
+        this.#cluster.report(
+          new Error(`entry ${id} of ${stream} has failed, and ${result}`, { cause }),
+        );
         if (!isSkipped) return RETRY_PAUSE_MS;
       } finally {
         this.#runningHandlers--;
@@ -344,7 +383,8 @@ export class Consumer {
   async #release(connection: Connection, assignment: Assignment): Promise<void> {
     assignment.state = "releasing";
     const limit = { signal: this.#giveUp.signal };
-    const { value, wasRetried } = await connection.send("T.RELEASE", this.#progress(assignment), limit);
+    const progress = this.#progress(assignment);
+    const { value, wasRetried } = await connection.send("T.RELEASE", progress, limit);
     if (String(value) === "0" && !wasRetried) this.#lose(assignment);
   }
 

@@ -44,7 +44,9 @@ export class Publisher {
     return new Promise((resolve, reject) => {
       const publication: Publication = { entry, deadline, resolve, reject };
       this.#publications.add(publication);
-      if (signal) publication.unsubscribe = onAbort(signal, () => this.#reject(publication, signal.reason));
+      if (signal) {
+        publication.unsubscribe = onAbort(signal, () => this.#reject(publication, signal.reason));
+      }
 
       this.#alarm.set(deadline);
       if (!this.#isSending) void this.#sendAll();
@@ -63,7 +65,10 @@ export class Publisher {
     this.#alarm.clear();
   }
 
-  /** Entries are validated before they are queued, so one bad entry cannot fail its batch. */
+  /**
+   * Returns the oldest publications that fit in one request. Entries are validated before they are
+   * queued, so one bad entry cannot fail its batch.
+   */
   #nextBatch(): Publication[] {
     const batch: Publication[] = [];
     let bytes = 0;
@@ -81,9 +86,12 @@ export class Publisher {
     const deadline = batch.at(-1)?.deadline;
     if (deadline === undefined) return;
 
-    const args: Argument[] = [this.#topic, "ONCE", this.#name, ++this.#sequence];
+    this.#sequence++;
+    const args: Argument[] = [this.#topic, "ONCE", this.#name, this.#sequence];
     for (const { entry } of batch) {
-      for (const argument of entry.args) args.push(argument);
+      for (const argument of entry.args) {
+        args.push(argument);
+      }
     }
 
     try {
@@ -96,7 +104,9 @@ export class Publisher {
       const error = isMissingTopic(cause)
         ? new Error(`no such topic: ${this.#topic}; call create() before publishing`, { cause })
         : cause;
-      for (const publication of batch) this.#reject(publication, error);
+      for (const publication of batch) {
+        this.#reject(publication, error);
+      }
     }
   }
 

@@ -89,7 +89,8 @@ export class Topic {
       return encodeEntry(entry.key, entry.fields);
     });
 
-    unwrapBatch(await Promise.allSettled(encoded.map((entry) => this.#publisher.publish(entry, limit))));
+    const publications = encoded.map((entry) => this.#publisher.publish(entry, limit));
+    unwrapBatch(await Promise.allSettled(publications));
   }
 
   /**
@@ -107,8 +108,8 @@ export class Topic {
    * running through failovers, and handles each shard's entries in order. If the topic does not
    * exist, the method waits for it.
    *
-   * If `handle` throws or returns an error, the same entry is retried one second later, or after the
-   * delay of a `RetryAfter`. After `Permanent`, the error is reported and the entry is skipped.
+   * If `handle` throws or returns an error, the same entry is retried one second later, or after
+   * the delay of a `RetryAfter`. After `Permanent`, the error is reported and the entry is skipped.
    *
    * When `signal` aborts, or by default on SIGTERM or SIGINT, it releases its shards and returns.
    */
@@ -128,15 +129,21 @@ export class Topic {
 
 function encodeEntry(key: string, fields: Fields): EncodedEntry {
   const pairs = toPairs("the fields", fields);
-  if (pairs.length === 0) throw new TypeError("an entry needs at least one field; deleteKey deletes a key");
+  if (pairs.length === 0) {
+    throw new TypeError("an entry needs at least one field; deleteKey deletes a key");
+  }
 
   const args: Argument[] = ["ENTRY", checkKey(key), pairs.length];
-  for (const [name, value] of pairs) args.push(name, encodePayload(`field ${name}`, value));
+  for (const [name, value] of pairs) {
+    args.push(name, encodePayload(`field ${name}`, value));
+  }
   return { args, bytes: checkSize("the entry", args) };
 }
 
 function checkKey(key: string): string {
   const bytes = Buffer.byteLength(checkString("the key", key));
-  if (bytes > KEY_BYTES_MAX) throw new RangeError(`the key has ${bytes} bytes, but the limit is 64 KiB`);
+  if (bytes > KEY_BYTES_MAX) {
+    throw new RangeError(`the key has ${bytes} bytes, but the limit is 64 KiB`);
+  }
   return key;
 }
