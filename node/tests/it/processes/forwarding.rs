@@ -102,7 +102,7 @@ const REQUESTS: &str = "
 ";
 
 /// The requests for JSON documents, jobs and keyed entries.
-const MORE_REQUESTS: [&str; 30] = [
+const MORE_REQUESTS: [&str; 31] = [
     r#"JSON.SET K:j $ '{"a":[1],"s":"x","n":1,"t":true}'"#,
     "JSON.ARRAPPEND K:j .a 1",
     "JSON.ARRINDEX K:j .a 1",
@@ -118,6 +118,7 @@ const MORE_REQUESTS: [&str; 30] = [
     "JSON.MSET K:j .n 2 K:j .n 2",
     "JSON.NUMINCRBY K:j .n 1",
     "JSON.NUMMULTBY K:j .n 2",
+    "JSON.NUMPOWBY K:j .n 2",
     "JSON.OBJKEYS K:j",
     "JSON.OBJLEN K:j",
     "JSON.RESP K:j",

@@ -25,7 +25,7 @@ pub(super) fn merge(tx: &mut Tx, args: &mut Args) -> Result {
         let mut matches = root.map(|root| select(root, &path.segments)).unwrap_or_default();
 
         let Some(root) = root.filter(|_| !matches.is_empty()) else {
-            let value = Json { text: without_nulls(patch).into(), depth: value.depth };
+            // As in Redis, a new document or member is stored as it is, including its nulls.
             return plan_set(document.as_deref(), &path, &value, Condition::Always, budget);
         };
 

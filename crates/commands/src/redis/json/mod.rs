@@ -104,7 +104,7 @@ pub(super) const COMMANDS: &[Command] = {
             .handler(reads::get)
             .key_spec(ONE_KEY, Scope::Key)
             .docs(
-                "key [INDENT text] [NEWLINE text] [SPACE text] [path ...]",
+                "key [INDENT text] [NEWLINE text] [SPACE text] [FORMAT STRING] [path ...]",
                 "Returns values as JSON text.",
             ),
         command("json.merge", 4, &[Write, DenyOom], Json)
@@ -130,6 +130,10 @@ pub(super) const COMMANDS: &[Command] = {
             .handler(scalars::nummultby)
             .key_spec(ONE_KEY, Scope::Key)
             .docs("key path number", "Multiplies numbers, and returns the results."),
+        command("json.numpowby", 4, &[Write, DenyOom], Json)
+            .handler(scalars::numpowby)
+            .key_spec(ONE_KEY, Scope::Key)
+            .docs("key path number", "Raises numbers to a power, and returns the results."),
         command("json.objkeys", -2, &[ReadOnly], Json)
             .handler(reads::objkeys)
             .key_spec(ONE_KEY, Scope::Key)

@@ -107,6 +107,7 @@ impl Path {
 /// | `.[0]` | `[0]` |
 /// | `@.a =~ "x"` | `search(@.a, "x")` |
 /// | `"\d"` | `"\\d"` |
+/// | a tab or a line break in a string | `\u0009`, `\u000A` |
 /// | `9007199254740993` | `value("9007199254740993")`, which the evaluator reads as a number |
 #[derive(Default)]
 struct Translator {
@@ -174,6 +175,11 @@ impl Translator {
         let mut characters = rest.chars();
         loop {
             let character = characters.next().ok_or("a string has no closing quote")?;
+            if character < ' ' {
+                self.out += &format!("\\u{:04X}", u32::from(character));
+                continue;
+            }
+
             self.out.push(character);
             if character == quote {
                 return Ok(characters.as_str());
@@ -213,8 +219,11 @@ impl Translator {
             rest = &rest[1..];
         }
 
-        let ends_name = |next: char| next.is_whitespace() || ".[](),=!<>&|*~\"'".contains(next);
-        let (name, rest) = rest.split_at(rest.find(ends_name).unwrap_or(rest.len()));
+        let ends_name = |next: char| next.is_whitespace() || ".[](),=!<>&|*\"'".contains(next);
+        let name = &rest[..rest.find(ends_name).unwrap_or(rest.len())];
+
+        // A trailing `~` is an operator of Redis 8.10, which must not be taken for part of a name.
+        let (name, rest) = rest.split_at(name.trim_end_matches('~').len());
         if !name.is_empty() {
             self.out += &format!("[{}]", serde_json::Value::from(name));
         } else if !is_descendant && !rest.starts_with('[') {

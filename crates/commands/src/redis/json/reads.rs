@@ -24,6 +24,8 @@ const GET_ARGUMENT_BYTES_MAX: usize = 256 << 10;
 const TOO_MANY_PATHS: Value = static_error(
     "ERR the paths and options of JSON.GET cannot exceed 262144 bytes: get a common parent instead",
 );
+const UNSUPPORTED_FORMAT: Value =
+    static_error("ERR JSON.GET only supports FORMAT STRING: use JSON.RESP for a nested reply");
 
 pub(super) fn get(tx: &mut Tx, args: &mut Args) -> Result {
     let key = args.value()?;
@@ -45,6 +47,10 @@ pub(super) fn get(tx: &mut Tx, args: &mut Args) -> Result {
             whitespace.newline = args.value()?;
         } else if has_value && args.flag("SPACE") {
             whitespace.space = args.value()?;
+        } else if has_value && args.flag("FORMAT") {
+            if !args.flag("STRING") {
+                return Ok(UNSUPPORTED_FORMAT);
+            }
         } else if !args.flag("NOESCAPE") {
             paths.push(Path::parse(tx, args.value()?)?);
         }

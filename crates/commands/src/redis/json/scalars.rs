@@ -27,6 +27,11 @@ pub(super) fn nummultby(tx: &mut Tx, args: &mut Args) -> Result {
     calculate(tx, args, (i128::checked_mul, |left, right| left * right))
 }
 
+pub(super) fn numpowby(tx: &mut Tx, args: &mut Args) -> Result {
+    let power = |base: i128, exponent: i128| base.checked_pow(exponent.try_into().ok()?);
+    calculate(tx, args, (power, f64::powf))
+}
+
 fn calculate(tx: &mut Tx, args: &mut Args, (on_integers, on_floats): Operation) -> Result {
     let key = args.value()?;
     let path = Path::parse(tx, args.value()?)?;

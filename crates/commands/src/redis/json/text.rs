@@ -157,9 +157,10 @@ pub(super) fn write_string(string: &str, out: &mut Vec<u8>) {
 }
 
 /// Writes the shortest text that parses as the same finite float. It always has a fraction or an
-/// exponent.
+/// exponent. As in Redis, a positive exponent has no sign.
 pub(super) fn write_float(float: f64, out: &mut Vec<u8>) {
-    serde_json::to_writer(out, &float).expect("writing to memory cannot fail");
+    let text = serde_json::to_vec(&float).expect("writing to memory cannot fail");
+    out.extend(text.into_iter().filter(|byte| *byte != b'+'));
 }
 
 /// The whitespace options of `JSON.GET`.
