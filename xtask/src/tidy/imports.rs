@@ -102,6 +102,7 @@ const LAYERS: &[(&str, &[&str])] = &[
         &[
             "backup",
             "commands",
+            "data",
             "migrate",
             "proto",
             "load",

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use flin_data::operation::Cron;
 use flin_proto::keys::find_response;
 use flin_proto::keys::messages_response::Message as ReceivedMessage;
 use flin_proto::keys::{Lengths, QueueSettings};
@@ -51,6 +52,7 @@ pub(super) struct Settings {
     timeout_ms: u64,
     schedule: String,
     schedule_payload: Data,
+    next_tick_ms: Option<u64>,
 }
 
 impl From<QueueSettings> for Settings {
@@ -69,16 +71,23 @@ impl From<QueueSettings> for Settings {
             max_leased: settings.max_leased(),
             dead_retention_ms: settings.dead_retention_ms(),
             timeout_ms: settings.timeout_ms(),
+            next_tick_ms: next_tick_ms(settings.schedule()),
             schedule: settings.schedule.unwrap_or_default(),
             schedule_payload: Data(settings.schedule_payload.unwrap_or_default()),
         }
     }
 }
 
+/// Returns the Unix time of the next tick of `schedule`, or `None` if the queue has no schedule.
+fn next_tick_ms(schedule: &str) -> Option<u64> {
+    let now_ms = Timestamp::now().as_millisecond().cast_unsigned();
+    schedule.parse::<Cron>().ok()?.next_after(now_ms)
+}
+
 impl Settings {
     fn lines(&self) -> Vec<(&'static str, String)> {
         let text = |text: String| or_none(non_empty(text).as_ref());
-        vec![
+        let mut lines = vec![
             ("max-deliveries", self.max_deliveries.to_string()),
             ("visibility-ms", self.visibility_ms.to_string()),
             ("retention-ms", self.retention_ms.to_string()),
@@ -94,7 +103,14 @@ impl Settings {
             ("timeout-ms", self.timeout_ms.to_string()),
             ("schedule", text(self.schedule.clone())),
             ("schedule-payload", text(self.schedule_payload.to_string())),
-        ]
+        ];
+
+        if let Some(ms) = self.next_tick_ms
+            && let Ok(time) = Timestamp::from_millisecond(ms.cast_signed())
+        {
+            lines.push(("next-tick", time.to_string()));
+        }
+        lines
     }
 }
 

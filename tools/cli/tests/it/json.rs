@@ -23,7 +23,8 @@ const RAFT_GROUPS: &str = r#"
 const QUEUE_SETTINGS: &str = r#"
     "maxDeliveries": 0, "visibilityMs": 0, "retentionMs": 0, "maxLength": 5, "dropOldest": false,
     "deduplicationMs": 0, "shards": 0, "retryDelayMs": 0, "retryDelayMaxMs": 0, "paused": false,
-    "maxLeased": 0, "deadRetentionMs": 0, "timeoutMs": 0, "schedule": "", "schedulePayload": """#;
+    "maxLeased": 0, "deadRetentionMs": 0, "timeoutMs": 0, "schedule": "", "schedulePayload": "",
+    "nextTickMs": null"#;
 
 /// Checks the JSON that `flin` prints for `line`, ignoring whitespace.
 fn assert_json(line: &str, expected: &str) {

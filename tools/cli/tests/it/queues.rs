@@ -117,5 +117,11 @@ fn schedule_and_limits_are_configured() {
                     timeout-ms          2000\n\
                     schedule            @daily\n\
                     schedule-payload    report\n";
+    let (settings, next_tick) = settings.split_once("next-tick").expect("it has a schedule");
     assert!(settings.ends_with(expected), "{settings}");
+
+    let next_tick: jiff::Timestamp = next_tick.trim().parse().expect("a time");
+    let seconds_left = next_tick.as_second() - jiff::Timestamp::now().as_second();
+    assert_eq!(next_tick.as_second() % 86_400, 0, "{next_tick} is midnight");
+    assert!(seconds_left <= 86_400 && seconds_left > -600, "{next_tick} is the next midnight");
 }
