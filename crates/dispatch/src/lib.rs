@@ -81,6 +81,7 @@ pub struct Services {
     scripting: Arc<Scripting>,
     shard_counts: ShardCounts,
     tickets: Tickets,
+    incarnation: u64,
     usage: KeyUsage,
     routed_requests: AtomicU64,
 }
@@ -112,6 +113,7 @@ impl Services {
             scripting: Arc::new(Scripting::new(script_clocks)),
             shard_counts: ShardCounts::default(),
             tickets: Tickets::new(incarnation),
+            incarnation,
             routed_requests: AtomicU64::new(0),
         })
     }

@@ -22,7 +22,7 @@ The *scope* column summarizes them:
 | key | one key, linearizable | the same, or `MOVED` |
 | partition | atomic for the keys in each partition, not across partitions | the same; `CROSSSLOT` unless all keys share a slot |
 | atomic | any keys, as a [transaction](../build/transactions.md) | the same; `CROSSSLOT` unless all keys share a slot |
-| partitions | all partitions, one at a time | the partitions that the node leads |
+| partitions | all partitions, one at a time | the node's [shard](../build/clients.md#cluster-clients) |
 | cluster | all partitions; a write is one [transaction](../build/transactions.md) | the same |
 
 Keys with the same `{hash tag}` share a slot and a partition. Only topic commands have the scope \
@@ -58,7 +58,7 @@ A connection still sees its own writes: port 6380 reads from leaders for 3 secon
 write, so use separate connections
 for reading. Cluster clients that are configured to read from replicas send `READONLY` themselves; \
 they find
-replicas in `CLUSTER SLOTS` and `CLUSTER SHARDS` of port 6384.
+replicas in the [topology replies](../build/clients.md#cluster-clients) of port 6384.
 
 ## Commands on all nodes
 

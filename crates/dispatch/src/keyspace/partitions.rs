@@ -10,7 +10,7 @@ use flin_commands::redis::databases::{Partitions, names};
 use flin_data::database::Database;
 use flin_data::operation::{DatabaseWrite, KeyPage, Kind, Reply, Write};
 use flin_data::transaction::MemoryBudget as _;
-use flin_groups::routing::requests::Topology;
+use flin_groups::routing::cluster_shard::ClusterShard;
 use flin_storage::ids::PartitionId;
 use futures::future::{TryFutureExt as _, try_join_all};
 
@@ -26,9 +26,8 @@ const YIELD_INTERVAL_US: u64 = 500;
 pub(crate) struct VisiblePartitions<'a> {
     keyspace: Keyspace<'a>,
     user: Option<&'a User>,
-    /// If set, the only partitions included are those that this node leads according to this
-    /// topology.
-    only_led: Option<&'a Topology>,
+    /// If set, only the partitions of this shard are included.
+    shard: Option<&'a ClusterShard>,
     /// The time on the monotonic clock at which a scan next yields to other tasks.
     next_yield_us: AtomicU64,
     /// The working memory for the names that a listing has collected.
@@ -39,11 +38,11 @@ impl<'a> VisiblePartitions<'a> {
     pub(crate) fn new(
         keyspace: Keyspace<'a>,
         user: Option<&'a User>,
-        only_led: Option<&'a Topology>,
+        shard: Option<&'a ClusterShard>,
     ) -> Self {
         let next_yield_us = (keyspace.services.clock.monotonic_us() + YIELD_INTERVAL_US).into();
         let allowance = keyspace.services.working_memory.allowance();
-        VisiblePartitions { keyspace, user, only_led, next_yield_us, allowance }
+        VisiblePartitions { keyspace, user, shard, next_yield_us, allowance }
     }
 
     /// Lets the event loop serve its other clients if the scan has run for a while. Reads from this
@@ -78,9 +77,15 @@ impl Partitions for VisiblePartitions<'_> {
     }
 
     fn included(&self) -> Vec<PartitionId> {
-        let all = (0..self.total()).map(PartitionId);
-        all.filter(|partition| self.only_led.is_none_or(|topology| topology.leads(*partition)))
-            .collect()
+        match self.shard {
+            Some(shard) => shard.partitions.iter().copied().collect(),
+            None => (0..self.total()).map(PartitionId).collect(),
+        }
+    }
+
+    fn generation(&self) -> Option<u64> {
+        // Each process starts at a random number, so that the cursors of other processes differ.
+        Some(self.shard?.generation + (self.keyspace.services.incarnation >> 1))
     }
 
     async fn counts(&self, partitions: &[PartitionId], database: Database) -> Result<Vec<i64>> {

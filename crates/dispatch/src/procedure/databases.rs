@@ -24,8 +24,8 @@ pub(super) async fn run(context: &Context<'_>, action: DatabaseAction) -> Result
             let asks_each =
                 context.mode == Mode::Redirect && !matches!(action, DatabaseAction::Names(_));
             let user = context.caller.as_ref().map(|caller| caller.user());
-            let only_led = asks_each.then_some(context.topology);
-            let partitions = VisiblePartitions::new(context.keyspace, user, only_led);
+            let shard = asks_each.then_some(&context.topology.shard);
+            let partitions = VisiblePartitions::new(context.keyspace, user, shard);
             action.run(&partitions).await
         }
     }

@@ -59,8 +59,8 @@ async fn keyspace_section(context: &Context<'_>) -> Result<String> {
         return Err(OperationError::Failed { error, is_write: false });
     }
 
-    let only_led = (context.mode == Mode::Redirect).then_some(context.topology);
-    let included = VisiblePartitions::new(context.keyspace, None, only_led).included();
+    let shard = (context.mode == Mode::Redirect).then_some(&context.topology.shard);
+    let included = VisiblePartitions::new(context.keyspace, None, shard).included();
     let reads = included.into_iter().map(|partition| {
         context.keyspace.read_partition(partition, Read::Database(DatabaseRead::Statistics))
     });

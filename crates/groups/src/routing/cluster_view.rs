@@ -19,6 +19,7 @@ use flin_storage::feature_level::FeatureLevel;
 use flin_storage::ids::{GroupId, HandoverId, NodeId, PartitionId, ReplicaId, Term};
 use tokio::sync::{Notify, watch};
 
+use super::cluster_shard::ClusterShard;
 use super::defects::{OwnDefects, is_unfit_to_lead};
 pub use super::observed::{DiskSpace, LIVENESS_TIMEOUT_MS, Leadership};
 use super::observed::{Observed, ReportedTransfers, set_member};
@@ -59,6 +60,7 @@ impl ClusterView {
             groups: Vec::new(),
             leaders: Vec::new(),
             serving: Err(FORMING.into()),
+            shard: ClusterShard::default(),
         };
         let observed = Observed { not_ready: Some("starting".into()), ..Observed::default() };
         Arc::new(ClusterView {
@@ -380,7 +382,10 @@ impl ClusterView {
 
         let node = self.node;
         let partitioner = cluster.as_ref().map_or(Partitioner::new(1), |state| state.partitioner());
-        *topology = Arc::new(Topology { node, cluster, partitioner, groups, leaders, serving });
+        let shard = ClusterShard::default();
+        let mut next = Topology { node, cluster, partitioner, groups, leaders, serving, shard };
+        next.shard = topology.shard.successor(&next);
+        *topology = Arc::new(next);
         drop((observed, topology));
         self.topology_changed.notify_waiters();
     }

@@ -2,6 +2,7 @@
 //!
 //! Start reading at [`router`], which looks up leaders in the [`cluster_view`].
 
+pub mod cluster_shard;
 pub mod cluster_view;
 pub mod defects;
 pub mod forward;

@@ -10,6 +10,8 @@ use flin_storage::ids::{GroupId, NodeId, PartitionId};
 use futures::future::join_all;
 use tokio::sync::oneshot;
 
+use super::cluster_shard::ClusterShard;
+
 /// The reason why a request got no reply, classified by what the caller can do about it.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RequestError {
@@ -53,6 +55,8 @@ pub struct Topology {
     pub leaders: Vec<Option<NodeId>>,
     /// `Ok` if the cluster serves clients, or otherwise an explanation for the clients.
     pub serving: Result<(), String>,
+    /// The partitions for which this node answers the per-node requests of cluster clients.
+    pub shard: ClusterShard,
 }
 
 impl Topology {

@@ -194,6 +194,16 @@ impl Router {
         self.cluster_view.roles.updated()
     }
 
+    /// Returns a future that resolves once the topology changes after this call.
+    pub fn topology_changed(&self) -> impl Future<Output = ()> {
+        self.cluster_view.topology_changed()
+    }
+
+    /// Returns whether `node` has reported recently. This node always counts as alive.
+    pub fn is_alive(&self, node: NodeId) -> bool {
+        self.cluster_view.is_alive(node, self.clock.monotonic_ms())
+    }
+
     /// Returns whether this node's replicas have caught up since it started.
     pub fn is_ready(&self) -> bool {
         self.cluster_view.ready().is_ok()

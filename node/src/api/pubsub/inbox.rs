@@ -36,12 +36,25 @@ pub(crate) enum Subject<'a> {
 /// A callback that checks whether the receiver is currently allowed to see a subject.
 pub(crate) type PermissionCheck = Box<dyn FnMut(Subject<'_>) -> bool + Send>;
 
+/// Where a key is, for a cluster client that subscribes to keyspace events on each primary.
+pub(crate) enum KeyLocation {
+    /// The key is in this node's shard.
+    Here,
+    /// The client gets the key's events from another node.
+    Elsewhere,
+    /// The key is on another node, but slots have moved since the client subscribed.
+    MayHaveMoved,
+}
+
+/// A callback that returns the location of a key.
+pub(crate) type KeyLocator = Box<dyn Fn(&[u8]) -> KeyLocation + Send + Sync>;
+
 /// The reason why a receiver has missed messages.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Loss {
     /// The receiver has not read its messages fast enough.
     Overflow,
-    /// Messages from another node have not reached this node.
+    /// Messages from another node have not reached this node, or are now delivered by another node.
     BetweenNodes,
 }
 
@@ -51,6 +64,8 @@ pub(crate) struct Inbox {
     reservation: MemoryReservation,
     is_resp3: AtomicBool,
     filled: Notify,
+    /// If set, the receiver only gets the events of the keys in this node's shard.
+    pub(crate) key_locator: Option<KeyLocator>,
 }
 
 #[derive(Default)]
@@ -73,6 +88,7 @@ impl Inbox {
             reservation: memory.reservation_above(STEP_BYTES),
             is_resp3: AtomicBool::new(false),
             filled: Notify::new(),
+            key_locator: None,
         }
     }
 
@@ -89,6 +105,23 @@ impl Inbox {
     pub(super) fn admits(&self, subject: Option<Subject<'_>>) -> bool {
         subject
             .is_none_or(|subject| self.state().permissions.as_mut().is_some_and(|may| may(subject)))
+    }
+
+    /// Returns whether the receiver gets the keyspace events of `key`. If it would miss them because
+    /// the key's slot has moved, its connection is closed.
+    pub(super) fn accept_event(&self, key: &[u8]) -> bool {
+        if !self.admits(Some(Subject::Key(key))) {
+            return false;
+        }
+
+        match self.key_locator.as_ref().map_or(KeyLocation::Here, |locate| locate(key)) {
+            KeyLocation::Here => true,
+            KeyLocation::Elsewhere => false,
+            KeyLocation::MayHaveMoved => {
+                self.close();
+                false
+            }
+        }
     }
 
     /// Adds an encoded message that is being delivered to `subscribers` subscribers. `message`

@@ -11,7 +11,7 @@ use flin_proto::peer::{
 use flin_resp::{Protocol, Value};
 
 use super::event_channel::key_of_event;
-use super::inbox::{Inbox, Subject};
+use super::inbox::Inbox;
 
 /// Inboxes by connection id.
 type Subscribers = BTreeMap<u64, Arc<Inbox>>;
@@ -106,15 +106,17 @@ impl Subscriptions {
     }
 
     /// Adds a message to its subscribers' inboxes and returns the number of receivers. A keyspace
-    /// event is only delivered to subscribers that may see its key.
+    /// event is only delivered to subscribers that [accept](Inbox::accept_event) it.
     pub(super) fn deliver(&self, publication: &Publication) -> u64 {
-        let subject = key_of_event(&publication.channel, &publication.payload).map(Subject::Key);
+        let key = key_of_event(&publication.channel, &publication.payload);
         let mut count = 0;
         for (pattern, subscribers) in self.receivers(publication) {
             let encoded = encode(publication, pattern);
-            for inbox in subscribers.values().filter(|inbox| inbox.admits(subject)) {
-                inbox.push(&encoded[1..], subscribers.len());
-                count += 1;
+            for inbox in subscribers.values() {
+                if key.is_none_or(|key| inbox.accept_event(key)) {
+                    inbox.push(&encoded[1..], subscribers.len());
+                    count += 1;
+                }
             }
         }
         count

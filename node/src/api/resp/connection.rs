@@ -10,6 +10,7 @@
 //! `TRYAGAIN`, and port 6384 discards the rest of the request as it arrives.
 
 mod answer;
+mod cluster_shard;
 mod dispatch;
 mod input;
 mod monitor;
@@ -84,6 +85,7 @@ pub(super) async fn run(port: Arc<Port>, stream: Socket, close: CancellationToke
         muted: Vec::new(),
         may_block: false,
         history: History::default(),
+        shard_generation: port.services.router().topology().shard.generation,
         publications: Vec::new(),
         has_changed_subscriptions: false,
         after_exec: Vec::new(),
@@ -129,6 +131,8 @@ struct Connection<'a> {
     /// Whether the pipeline begins with a blocking command.
     may_block: bool,
     history: History,
+    /// The latest generation of this node's shard that the client is assumed to know.
+    shard_generation: u64,
     /// The memory reserved for the request that is being received or answered, and for the queued
     /// transaction.
     reservation: MemoryReservation,

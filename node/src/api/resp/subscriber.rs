@@ -1,18 +1,21 @@
 //! The subscriptions of one connection.
 
 use std::collections::BTreeSet;
+use std::future::pending;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use flin_commands::Command;
 use flin_commands::redis::pubsub::check_name;
+use flin_commands::{Command, Mode};
 use flin_dispatch::client_memory::MemoryReservation;
+use flin_groups::routing::requests::{Requests as _, Topology};
+use flin_groups::routing::router::Router;
 use flin_proto::peer::{BrokerRequest, SubscriptionKind};
 use flin_resp::Value;
 
-use super::{INPUT_BYTES_MIN, RespOptions};
+use super::{INPUT_BYTES_MIN, Port};
 use crate::api::pubsub::Broker;
-use crate::api::pubsub::inbox::Inbox;
+use crate::api::pubsub::inbox::{Inbox, KeyLocation, KeyLocator};
 
 /// The approximate memory usage of a subscription, excluding its name.
 const SUBSCRIPTION_BYTES: usize = 320;
@@ -25,14 +28,33 @@ pub(super) struct Subscriber {
     /// The subscribed names for each [`SubscriptionKind`].
     names: [BTreeSet<Bytes>; 3],
     reservation: MemoryReservation,
+    /// The node's shard, on port 6384.
+    shard: Option<WatchedShard>,
+}
+
+struct WatchedShard {
+    router: Router,
+    /// The generation in which all subscribed shard channels were last known to be in the shard.
+    generation: u64,
 }
 
 impl Subscriber {
-    pub(super) fn new(id: u64, options: &RespOptions) -> Self {
+    pub(super) fn new(id: u64, port: &Port, topology: &Topology) -> Self {
+        let options = &port.options;
+        let mut inbox = Inbox::new(&options.memory);
+        let mut shard = None;
+        if options.mode == Mode::Redirect {
+            let router = port.services.router();
+            let generation = topology.shard.generation;
+            inbox.key_locator = Some(key_locator(router.clone(), generation));
+            shard = Some(WatchedShard { router: router.clone(), generation });
+        }
+
         Subscriber {
             id,
             broker: options.broker.clone(),
-            inbox: Arc::new(Inbox::new(&options.memory)),
+            inbox: Arc::new(inbox),
+            shard,
             names: Default::default(),
             reservation: options.memory.reservation_above(INPUT_BYTES_MIN as u64),
         }
@@ -64,7 +86,7 @@ impl Subscriber {
             names => names.to_vec(),
         };
         if names.is_empty() {
-            return vec![self.confirmation(command, kind, Value::Null)];
+            return vec![self.confirmation(command.name, kind, Value::Null)];
         }
 
         let change = |name: Bytes| {
@@ -73,9 +95,42 @@ impl Subscriber {
             } else if let Err(error) = self.insert(kind, &name) {
                 return error;
             }
-            self.confirmation(command, kind, Value::Bulk(name))
+            self.confirmation(command.name, kind, Value::Bulk(name))
         };
         names.into_iter().map(change).collect()
+    }
+
+    /// Waits until the node's shard has lost slots.
+    pub(super) async fn slots_moved(&self) {
+        let Some(shard) = &self.shard else { return pending().await };
+        loop {
+            let changed = shard.router.topology_changed();
+            if shard.router.topology().shard.generation != shard.generation {
+                return;
+            }
+            changed.await;
+        }
+    }
+
+    /// Unsubscribes from the shard channels that have left the node's shard, and returns the notices
+    /// for the client. It subscribes at their new node, and would otherwise get each message twice.
+    pub(super) fn end_moved_subscriptions(&mut self) -> Vec<Value> {
+        let Some(shard) = &mut self.shard else { return Vec::new() };
+        let topology = shard.router.topology();
+        if shard.generation == topology.shard.generation {
+            return Vec::new();
+        }
+        shard.generation = topology.shard.generation;
+
+        let kind = SubscriptionKind::ShardChannel;
+        let mut notices = Vec::new();
+        for name in self.names[kind as usize].clone() {
+            if !topology.shard_contains(&name) {
+                self.remove(kind, &name);
+                notices.push(self.confirmation("sunsubscribe", kind, Value::Bulk(name)));
+            }
+        }
+        notices
     }
 
     fn insert(&mut self, kind: SubscriptionKind, name: &[u8]) -> Result<(), Value> {
@@ -99,14 +154,14 @@ impl Subscriber {
         }
     }
 
-    fn confirmation(&self, command: &Command, kind: SubscriptionKind, name: Value) -> Value {
+    fn confirmation(&self, command: &'static str, kind: SubscriptionKind, name: Value) -> Value {
         let [channels, patterns, shard_channels] = self.counts();
         let count = if kind == SubscriptionKind::ShardChannel {
             shard_channels
         } else {
             channels + patterns
         };
-        Value::Push(vec![Value::text(command.name), name, Value::Integer(count as i64)])
+        Value::Push(vec![Value::text(command), name, Value::Integer(count as i64)])
     }
 }
 
@@ -122,6 +177,20 @@ impl Drop for Subscriber {
             self.broker.send(&BrokerRequest::default());
         }
     }
+}
+
+/// Returns the locator for a subscriber that began in the given `generation` of the node's shard.
+fn key_locator(router: Router, generation: u64) -> KeyLocator {
+    Box::new(move |key| {
+        let topology = router.topology();
+        if topology.shard_contains(key) {
+            KeyLocation::Here
+        } else if topology.shard.generation == generation {
+            KeyLocation::Elsewhere
+        } else {
+            KeyLocation::MayHaveMoved
+        }
+    })
 }
 
 /// Returns the reply for a RESP2 subscriber if it differs from the reply for other clients.

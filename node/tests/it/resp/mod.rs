@@ -4,6 +4,7 @@ mod bulk;
 mod client_commands;
 mod clients;
 mod cluster;
+mod cluster_shard;
 mod collections;
 mod databases;
 mod diagnostics;

@@ -26,6 +26,7 @@ pub(super) const PARTS: [(&str, &[&str]); 3] = [
     (
         "large-inputs",
         &[
+            "cluster_client_finds_the_same_as_in_redis_cluster",
             "new_cluster_of_100_nodes_serves_without_elections",
             "new_seeds_are_answered_as_redis_does",
             "trim_beyond_the_limit_of_flin_is_complete",

@@ -3,6 +3,10 @@
 //!
 //! A cursor needs no state on any node, and stays valid across concurrent writes and leader
 //! changes. Keys that the user may not see are omitted.
+//!
+//! On port 6384, a scan covers only some partitions, and the low bits of its cursor are a *tag* that
+//! identifies them. If one of them moves away, its new node's scan may already have passed it. The
+//! scan then continues over all remaining partitions, which can repeat keys but misses none.
 
 use std::collections::BTreeSet;
 
@@ -24,6 +28,11 @@ use crate::reply::check_size;
 /// whole cursor has to fit into a double, because some clients store it as one.
 const POSITION_BITS: u32 = f64::MANTISSA_DIGITS - PARTITIONS_MAX.ilog2();
 const DROPPED_BITS: u32 = HASH_BITS - POSITION_BITS;
+
+const TAG_BITS: u32 = 12;
+const TAG_MAX: u64 = (1 << TAG_BITS) - 1;
+/// The tag of a scan that covers all partitions.
+const ALL_PARTITIONS: u64 = 0;
 
 /// The maximum number of partitions that are read concurrently. The number starts at 1 and doubles
 /// as long as too few keys are found.
@@ -86,28 +95,28 @@ impl<P: Partitions> Listing<'_, P> {
             _ => return Ok((0, Vec::new())),
         };
 
-        let mut ahead = self.partitions.included();
-        if cursor > 0 {
-            // Finish the partition that is currently being scanned, even if its leader has changed
-            // in the meantime.
-            ahead.retain(|partition| *partition > first);
-            ahead.insert(0, first);
-        }
+        let tag_bits = if self.partitions.generation().is_some() { TAG_BITS } else { 0 };
+        let (mut ahead, tag) = self.scanned_partitions(cursor);
+        ahead.retain(|partition| *partition >= first);
 
-        let mut position = (cursor % (1 << POSITION_BITS)) << DROPPED_BITS;
+        // The tag replaces the low bits of the position.
+        let round_down = |cursor: u64| cursor >> tag_bits << tag_bits;
+        let cursor_at = |partition, position| round_down(encode_cursor(partition, position)) | tag;
+        let mut position = (round_down(cursor) % (1 << POSITION_BITS)) << DROPPED_BITS;
         let mut keys = Vec::new();
         let mut visited = 0;
         while visited < ahead.len().min(VISITS_MAX) && keys.len() < count as usize {
             let missing = count - keys.len() as u32;
             let width = (visited + 1).min(CONCURRENCY_MAX);
             let batch = ahead[visited..].iter().take(width);
-            let pages: Vec<_> =
-                batch.map(|partition| self.advance(*partition, position, missing)).collect();
+            let pages: Vec<_> = batch
+                .map(|partition| self.advance(*partition, position, missing, tag_bits))
+                .collect();
 
             for page in try_join_all(pages).await? {
                 keys.extend(page.keys);
                 if let Some(next) = page.next {
-                    return Ok((encode_cursor(ahead[visited], next), keys));
+                    return Ok((cursor_at(ahead[visited], next), keys));
                 }
                 visited += 1;
                 if keys.len() >= count as usize {
@@ -117,7 +126,18 @@ impl<P: Partitions> Listing<'_, P> {
             position = 0;
         }
 
-        Ok((ahead.get(visited).map_or(0, |next| encode_cursor(*next, 0)), keys))
+        Ok((ahead.get(visited).map_or(0, |next| cursor_at(*next, 0)), keys))
+    }
+
+    /// Returns the partitions that the scan with `cursor` covers, and the tag for its next cursor.
+    fn scanned_partitions(&self, cursor: u64) -> (Vec<PartitionId>, u64) {
+        if let Some(generation) = self.partitions.generation() {
+            let tag = 1 + generation % TAG_MAX;
+            if cursor == 0 || cursor & TAG_MAX == tag {
+                return (self.partitions.included(), tag);
+            }
+        }
+        ((0..self.partitions.total()).map(PartitionId).collect(), ALL_PARTITIONS)
     }
 
     /// Returns a page that advances far enough to change the cursor. Cursors drop the low hash
@@ -127,11 +147,12 @@ impl<P: Partitions> Listing<'_, P> {
         partition: PartitionId,
         position: u64,
         count: u32,
+        tag_bits: u32,
     ) -> Result<KeyPage, P::Error> {
+        let dropped = DROPPED_BITS + tag_bits;
         let mut keys = Vec::new();
         let mut next = Some(position);
-        while let Some(from) = next.filter(|next| next >> DROPPED_BITS == position >> DROPPED_BITS)
-        {
+        while let Some(from) = next.filter(|next| next >> dropped == position >> dropped) {
             let page = self.page(partition, from, count).await?;
             keys.extend(page.keys);
             next = page.next;

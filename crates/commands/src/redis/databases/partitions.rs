@@ -54,6 +54,12 @@ pub trait Partitions {
     /// Returns the partitions that the command should read, in ascending order.
     fn included(&self) -> Vec<PartitionId>;
 
+    /// Returns a number that increases by one whenever a partition stops being
+    /// [included](Partitions::included), or `None` if all partitions are always included.
+    fn generation(&self) -> Option<u64> {
+        None
+    }
+
     /// Returns the number of keys that `database` has in each of `partitions`.
     async fn counts(
         &self,

@@ -46,6 +46,11 @@ impl Catalog {
         Some((library, &library.functions[*index]))
     }
 
+    /// Returns whether the catalog has a library with the same name and source as `library`.
+    pub(super) fn contains(&self, library: &Library) -> bool {
+        self.libraries.get(&library.name).is_some_and(|stored| stored.source == library.source)
+    }
+
     /// Adds `library`. Fails if the name of the library or of one of its functions is taken, or if
     /// the size limit would be exceeded.
     pub(super) fn insert(&mut self, library: Arc<Library>) -> Result<(), Value> {

@@ -13,7 +13,7 @@ use super::catalog::{self, Catalog};
 use super::host::{self, Access};
 use super::is_flush_mode;
 use crate::errors::{static_error, subcommand_syntax};
-use crate::{Args, Result, Tx};
+use crate::{Args, Mode, Result, Tx};
 
 /// The header of a dump. It is followed by each library's length-prefixed source, and then by a
 /// checksum. Users store dumps, so this format must remain stable.
@@ -60,6 +60,12 @@ pub(super) fn function(tx: &mut Tx, args: &mut Args) -> Result {
     }
 }
 
+/// Returns whether a change that has already been made succeeds again. A cluster client sends each
+/// change to all primaries, but the first one has made it for the whole cluster.
+fn accepts_repeats(tx: &mut Tx) -> Result<bool> {
+    Ok(tx.environment()?.mode() == Mode::Redirect)
+}
+
 fn load(tx: &mut Tx, options: &[Bytes], source: &Bytes) -> Result {
     if let Some(unknown) = options.iter().find(|option| !option.eq_ignore_ascii_case(b"replace")) {
         let unknown = String::from_utf8_lossy(unknown);
@@ -68,8 +74,9 @@ fn load(tx: &mut Tx, options: &[Bytes], source: &Bytes) -> Result {
 
     let library = flin_script::compile_library(source)?;
     let name = library.name.clone();
+    let accepts_repeats = accepts_repeats(tx)?;
     catalog::update(tx, |catalog| {
-        if !options.is_empty() {
+        if !options.is_empty() || (accepts_repeats && catalog.contains(&library)) {
             catalog.remove(&name);
         }
         catalog.insert(Arc::new(library))
@@ -78,8 +85,12 @@ fn load(tx: &mut Tx, options: &[Bytes], source: &Bytes) -> Result {
 }
 
 fn delete(tx: &mut Tx, name: &str) -> Result {
+    let accepts_repeats = accepts_repeats(tx)?;
     catalog::update(tx, |catalog| {
-        catalog.remove(name).then_some(()).ok_or(static_error("ERR Library not found"))
+        if !catalog.remove(name) && !accepts_repeats {
+            return Err(static_error("ERR Library not found"));
+        }
+        Ok(())
     })?;
     Ok(Value::OK)
 }
@@ -196,12 +207,14 @@ fn restore(tx: &mut Tx, payload: &[u8], policy: &[u8]) -> Result {
     let libraries =
         sources.into_iter().map(flin_script::compile_library).collect::<Result<Vec<_>, _>>()?;
 
+    let accepts_repeats = accepts_repeats(tx)?;
     catalog::update(tx, |catalog| {
         if policy == b"flush" {
             *catalog = Catalog::default();
         }
         for library in &libraries {
-            if catalog.remove(&library.name) && policy == b"append" {
+            let is_repeat = accepts_repeats && catalog.contains(library);
+            if catalog.remove(&library.name) && policy == b"append" && !is_repeat {
                 return Err(Value::error(format!("ERR Library {} already exists", library.name)));
             }
         }

@@ -1,22 +1,22 @@
 //! The CLUSTER command, which describes the topology in Redis Cluster's terms.
 //!
-//! All reported addresses use port 6384, regardless of which port received the request. A partition
-//! without a known leader is reported with its preferred leader, because clients treat a missing
-//! slot as a broken cluster.
+//! All reported addresses use port 6384, regardless of which port received the request.
 //!
 //! On port 6380, SLOTS and SHARDS only include replicas after READONLY, because `flin-client`
 //! queries that port and expects only leaders. On port 6384 they always include replicas, because
-//! Redis Cluster clients query the topology before they send READONLY. NODES never lists replicas,
-//! because each line marks a node as either a master or a replica, and every Flin node is both.
+//! Redis Cluster clients query the topology before they send READONLY.
 //!
-//! A few libraries treat any server that answers SLOTS or SHARDS as a cluster. Port 6380 rejects
-//! these commands for such libraries, as a single Redis server does.
+//! Some programs probe for a cluster. Port 6380 therefore rejects INFO, as a single Redis server
+//! does. It describes the topology only for the cluster clients that are seeded with it.
+
+mod nodes;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use flin_commands::Mode;
 use flin_commands::errors::{self, SYNTAX};
+use flin_data::database::Database;
 use flin_data::slot::{SLOTS, slot_of, slots_of};
 use flin_groups::routing::requests::Topology;
 use flin_meta::{ClusterState, Member};
@@ -24,26 +24,34 @@ use flin_resp::Value;
 use flin_storage::ids::{NodeId, PartitionId};
 
 use super::server;
+use crate::api::resp::Port;
 use crate::api::resp::session::Session;
 
 /// The `LIB-NAME`s of the libraries that detect a cluster by asking for its topology: rueidis and
 /// its fork valkey-go.
 const PROBING_LIBRARIES: [&str; 2] = ["rueidis", "valkey"];
 
+const NO_CLUSTER: Value = errors::static_error("ERR This instance has cluster support disabled");
+
 /// Executes `CLUSTER name`. `arguments` starts with the subcommand name, and the argument count has
 /// already been checked.
 pub(super) fn answer(
+    port: &Port,
     topology: &Topology,
-    mode: Mode,
     session: &Session,
     name: &str,
     arguments: &[Bytes],
 ) -> Value {
+    // A wrapper appends its own name in parentheses, as in `rueidis(my-framework_v1)`.
+    let library = session.info.labels().library.split('(').next().unwrap_or_default().to_owned();
+    let is_single_server = port.options.mode == Mode::Proxy;
     match name {
         "keyslot" => return Value::Integer(i64::from(slot_of(&arguments[1]))),
         "myid" => return Value::bulk(id(topology.node)),
-        "shards" | "slots" if mode == Mode::Proxy && probes_for_cluster(session) => {
-            return errors::static_error("ERR This instance has cluster support disabled");
+        "info" if is_single_server => return NO_CLUSTER,
+        "nodes" | "shards" | "slots" if session.database != Database::DEFAULT => return NO_CLUSTER,
+        "shards" | "slots" if is_single_server && PROBING_LIBRARIES.contains(&&*library) => {
+            return NO_CLUSTER;
         }
         "countkeysinslot" => {
             return errors::static_error(
@@ -57,23 +65,24 @@ pub(super) fn answer(
     }
 
     let Some(cluster) = &topology.cluster else { return errors::LOADING };
-    let seats = || match mode == Mode::Redirect || session.stale_reads.is_allowed {
-        true => leaders_first(ranges(topology, cluster, true)),
-        false => ranges(topology, cluster, false),
+    let router = port.services.router();
+    let failed: BTreeSet<_> =
+        cluster.members.keys().copied().filter(|node| !router.is_alive(*node)).collect();
+    let listed_ranges = |is_listed: &dyn Fn(NodeId) -> bool| {
+        if is_single_server && !session.stale_reads.is_allowed {
+            return ranges(topology, cluster, |_| false);
+        }
+        leaders_first(ranges(topology, cluster, is_listed))
     };
+
+    // As in Redis, SLOTS omits the failed replicas, and the other replies mark them.
     match name {
         "info" => info(topology, cluster),
-        "nodes" => nodes(topology, cluster),
-        "shards" => shards(cluster, seats()),
-        "slots" => slots(cluster, seats()),
+        "nodes" => nodes::describe(topology, cluster, &failed, &library),
+        "shards" => shards(cluster, listed_ranges(&|_| true), &failed),
+        "slots" => slots(cluster, listed_ranges(&|node| !failed.contains(&node))),
         _ => SYNTAX,
     }
-}
-
-fn probes_for_cluster(session: &Session) -> bool {
-    // A wrapper appends its own name in parentheses, as in `rueidis(my-framework_v1)`.
-    let labels = session.info.labels();
-    labels.library.split('(').next().is_some_and(|name| PROBING_LIBRARIES.contains(&name))
 }
 
 /// A range of consecutive slots and the node that leads them.
@@ -87,16 +96,18 @@ struct Range {
     replicas: Vec<NodeId>,
 }
 
-/// Returns all slots in ascending order, merged into as few ranges as possible.
-fn ranges(topology: &Topology, cluster: &ClusterState, with_replicas: bool) -> Vec<Range> {
+/// Returns all slots in ascending order, merged into as few ranges as possible. The ranges only
+/// have the replicas for which `is_listed` returns true.
+fn ranges(
+    topology: &Topology,
+    cluster: &ClusterState,
+    is_listed: impl Fn(NodeId) -> bool,
+) -> Vec<Range> {
     let mut ranges: Vec<Range> = Vec::new();
     for partition in (0..cluster.partitions).map(PartitionId) {
-        let known = topology.leader_of(partition);
-        let group = cluster.group_of(partition);
-        let Some(node) = known.or_else(|| cluster.preferred_leader(group)) else { continue };
-        let placed = if with_replicas { cluster.replicas_of(group) } else { &[] };
-        let others = placed.iter().map(|placed| placed.node).filter(|other| *other != node);
-        let replicas: Vec<NodeId> = others.collect::<BTreeSet<_>>().into_iter().collect();
+        let Some(node) = topology.advertised_leader(partition) else { continue };
+        let placed = cluster.nodes_of(cluster.group_of(partition)).into_iter();
+        let replicas: Vec<_> = placed.filter(|other| *other != node && is_listed(*other)).collect();
 
         let slots = slots_of(partition, cluster.partitions);
         match ranges.last_mut() {
@@ -137,7 +148,7 @@ fn leaders_first(ranges: Vec<Range>) -> Vec<Range> {
 
 fn ranges_by_node(topology: &Topology, cluster: &ClusterState) -> BTreeMap<NodeId, Vec<Range>> {
     let mut by_node: BTreeMap<NodeId, Vec<Range>> = BTreeMap::new();
-    for range in ranges(topology, cluster, false) {
+    for range in ranges(topology, cluster, |_| false) {
         by_node.entry(range.node).or_default().push(range);
     }
     by_node
@@ -165,7 +176,7 @@ fn slots(cluster: &ClusterState, ranges: Vec<Range>) -> Value {
 
 /// Builds the CLUSTER SHARDS reply. A shard consists of the slots that have the same leader and the
 /// same replicas.
-fn shards(cluster: &ClusterState, ranges: Vec<Range>) -> Value {
+fn shards(cluster: &ClusterState, ranges: Vec<Range>, failed: &BTreeSet<NodeId>) -> Value {
     // The map key sorts by replicas first, so leaders that appear without replicas come first here
     // too.
     let mut shards: BTreeMap<(Vec<NodeId>, NodeId), Vec<Value>> = BTreeMap::new();
@@ -175,15 +186,20 @@ fn shards(cluster: &ClusterState, ranges: Vec<Range>) -> Value {
     }
 
     let shard = |((replicas, leader), slots): ((Vec<NodeId>, NodeId), Vec<Value>)| {
-        let mut nodes = vec![shard_node(leader, cluster.members.get(&leader)?, "master")];
+        let mut nodes = vec![shard_node(leader, cluster.members.get(&leader)?, "master", failed)];
         let known = replicas.iter().filter_map(|node| Some((*node, cluster.members.get(node)?)));
-        nodes.extend(known.map(|(node, member)| shard_node(node, member, "replica")));
+        nodes.extend(known.map(|(node, member)| shard_node(node, member, "replica", failed)));
         Some(Value::map([("slots", Value::Array(slots)), ("nodes", Value::Array(nodes))]))
     };
     Value::Array(shards.into_iter().filter_map(shard).collect())
 }
 
-fn shard_node(node: NodeId, member: &Member, role: &'static str) -> Value {
+fn shard_node(
+    node: NodeId,
+    member: &Member,
+    role: &'static str,
+    failed: &BTreeSet<NodeId>,
+) -> Value {
     let (host, port) = split_address(&member.client_address);
     let fields = [
         ("id", Value::bulk(id(node))),
@@ -192,29 +208,9 @@ fn shard_node(node: NodeId, member: &Member, role: &'static str) -> Value {
         ("endpoint", Value::bulk(host)),
         ("role", Value::text(role)),
         ("replication-offset", Value::Integer(0)),
-        ("health", Value::text("online")),
+        ("health", Value::text(if failed.contains(&node) { "fail" } else { "online" })),
     ];
     Value::map(fields)
-}
-
-/// Builds the CLUSTER NODES reply, with one line per node: `id host:port@peer-port flags master
-/// ping pong epoch link slots...`
-fn nodes(topology: &Topology, cluster: &ClusterState) -> Value {
-    let by_node = ranges_by_node(topology, cluster);
-    let mut lines = String::new();
-    for (node, member) in &cluster.members {
-        let (host, port) = split_address(&member.client_address);
-        let (_, peer_port) = split_address(&member.peer_address);
-        let flags = if *node == topology.node { "myself,master" } else { "master" };
-        let id = id(*node);
-        let epoch = cluster.revision;
-        lines += &format!("{id} {host}:{port}@{peer_port} {flags} - 0 0 {epoch} connected");
-        for range in by_node.get(node).into_iter().flatten() {
-            lines += &format!(" {}-{}", range.first, range.last);
-        }
-        lines.push('\n');
-    }
-    Value::Verbatim(lines.into())
 }
 
 fn info(topology: &Topology, cluster: &ClusterState) -> Value {

@@ -58,7 +58,7 @@ pub(in crate::api::resp) fn reply(
             }
             name => client::answer(port, session, name, &rest[1..])?,
         },
-        "cluster" => cluster::answer(topology, options.mode, session, subcommand()?, rest),
+        "cluster" => cluster::answer(port, topology, session, subcommand()?, rest),
         "command" if rest.is_empty() => table::all(),
         "command" => table::answer(subcommand()?, rest),
         "config" => match subcommand()? {

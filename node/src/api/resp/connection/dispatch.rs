@@ -89,7 +89,8 @@ impl Connection<'_> {
         };
         let rejection = rejection
             .or_else(|| self.session.authorize(command?, arguments).err())
-            .or_else(|| pubsub_rejection(self.port, command?));
+            .or_else(|| pubsub_rejection(self.port, command?))
+            .or_else(|| self.shard_rejection(pipeline.topology(), command?, arguments));
         if let Some(rejection) = rejection {
             if follows_attempt {
                 self.postponed.keep_attempted(mem::take(arguments));

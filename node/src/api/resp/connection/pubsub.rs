@@ -72,7 +72,8 @@ impl Connection<'_> {
     ) -> Flow {
         let session = &mut self.session;
         if session.subscriber.is_none() {
-            session.subscriber = Some(Subscriber::new(session.info.id, &self.port.options));
+            session.subscriber =
+                Some(Subscriber::new(session.info.id, self.port, pipeline.topology()));
             session.install_inbox_filters();
         }
         let subscriber = session.subscriber.as_mut().expect("it was set above");
@@ -138,14 +139,33 @@ impl Connection<'_> {
             }
         }
 
+        self.end_moved_subscriptions();
+
         let reservation = self.port.options.memory.reservation_above(INPUT_BYTES_MIN as u64);
         reservation.resize(self.output.len() as u64);
         self.send().await.map(drop)
     }
+
+    /// Unsubscribes from the shard channels whose slots have moved away, and tells the client.
+    fn end_moved_subscriptions(&mut self) {
+        let session = &mut self.session;
+        let Some(subscriber) = &mut session.subscriber else { return };
+        let notices = subscriber.end_moved_subscriptions();
+        if notices.is_empty() {
+            return;
+        }
+
+        for notice in notices {
+            notice.encode(session.protocol, &mut self.output);
+        }
+        session.info.labels().subscriptions = subscriber.counts();
+        session.subscriber.take_if(|subscriber| subscriber.counts() == [0; 3]);
+        self.port.options.broker.send(&BrokerRequest::default());
+    }
 }
 
-/// Waits until messages or invalidations may be available, or until the receiver's permissions
-/// change.
+/// Waits until messages or invalidations may be available, until the receiver's permissions change,
+/// or until slots have moved away from its node.
 pub(super) async fn messages(session: &Session) {
     let invalidations = session.info.invalidations.filled();
     if !session.is_listening() {
@@ -153,7 +173,9 @@ pub(super) async fn messages(session: &Session) {
     }
     let [published, monitored] =
         session.inboxes().map(|inbox| OptionFuture::from(inbox.map(Inbox::filled)));
+    let moved = OptionFuture::from(session.subscriber.as_ref().map(Subscriber::slots_moved));
     tokio::select! {
+        Some(()) = moved => {}
         () = invalidations => {}
         Some(()) = published => {}
         Some(()) = monitored => {}

@@ -17,6 +17,7 @@ mod lists;
 mod migration;
 mod notifications;
 mod pubsub;
+mod redis_cluster;
 mod requests;
 mod scripts;
 mod server;
