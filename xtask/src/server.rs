@@ -219,7 +219,7 @@ impl Server {
 
 impl NodeProcess {
     /// Looks up the node whose client port is `port`.
-    fn at(port: u16) -> Result<Self> {
+    pub(crate) fn at(port: u16) -> Result<Self> {
         let info = query(port, &["info", "server"])?;
         let id = info.lines().find_map(|line| line.strip_prefix("process_id:")?.parse().ok());
         let id = id.context("INFO lacks `process_id`")?;
@@ -331,7 +331,7 @@ fn wait_for(port: u16, command: &[&str], answer: &str, log: &Path) -> Result<()>
 
 /// Returns whether the node's own line in `CLUSTER NODES` lists any slots. The slots follow eight
 /// other fields.
-fn leads_partitions(nodes: &str) -> bool {
+pub(crate) fn leads_partitions(nodes: &str) -> bool {
     nodes.lines().any(|line| line.contains("myself") && line.split_whitespace().count() > 8)
 }
 

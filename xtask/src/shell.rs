@@ -171,6 +171,13 @@ impl Run {
         Process::start(&mut self.command(), log).with_context(|| format!("start {self}"))
     }
 
+    /// Starts the command with pipes for its input and output, and its errors in the file `log`.
+    pub(crate) fn interactive(self, log: File) -> Result<Child> {
+        let mut command = self.command();
+        command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(log);
+        command.spawn().with_context(|| format!("start {self}"))
+    }
+
     /// Replaces this process with the command. Only returns if that fails.
     pub(crate) fn replace(self) -> anyhow::Error {
         let error = self.command().exec();

@@ -1,4 +1,4 @@
-//! Defines the client libraries, each of which has a program in `e2e/clients` that runs scenarios.
+//! Defines the client libraries, and names their test programs in `e2e/clients`.
 
 use anyhow::{Context, Result};
 
@@ -12,18 +12,69 @@ use crate::workspace::Workspace;
 pub(crate) struct Library {
     pub(crate) name: &'static str,
     language: Language,
-    program: &'static str,
+    /// The program that runs the scenario.
+    pub(super) scenario: Option<&'static str>,
+    /// The program that runs the steps of the cluster test.
+    pub(super) cluster: Option<&'static str>,
 }
 
 /// All libraries that have a test program.
-pub(crate) const LIBRARIES: [Library; 7] = [
-    Library { name: "redis-py", language: Language::Python, program: "run_redis_py.py" },
-    Library { name: "glide", language: Language::Python, program: "run_glide.py" },
-    Library { name: "go-redis", language: Language::Go, program: "go-redis" },
-    Library { name: "rueidis", language: Language::Go, program: "rueidis" },
-    Library { name: "ioredis", language: Language::Node, program: "run.js" },
-    Library { name: "jedis", language: Language::Java, program: "Run" },
-    Library { name: "redis-rs", language: Language::Rust, program: "flin-clients" },
+pub(crate) const LIBRARIES: [Library; 10] = [
+    Library {
+        name: "redis-py",
+        language: Language::Python,
+        scenario: Some("run_redis_py.py"),
+        cluster: Some("cluster_redis_py.py"),
+    },
+    Library {
+        name: "glide",
+        language: Language::Python,
+        scenario: Some("run_glide.py"),
+        cluster: None,
+    },
+    Library {
+        name: "go-redis",
+        language: Language::Go,
+        scenario: Some("go-redis"),
+        cluster: Some("go-redis-cluster"),
+    },
+    Library { name: "rueidis", language: Language::Go, scenario: Some("rueidis"), cluster: None },
+    Library {
+        name: "ioredis",
+        language: Language::Node,
+        scenario: Some("run.js"),
+        cluster: Some("cluster/ioredis.js"),
+    },
+    Library {
+        name: "node-redis",
+        language: Language::Node,
+        scenario: None,
+        cluster: Some("cluster/node-redis.js"),
+    },
+    Library {
+        name: "jedis",
+        language: Language::Java,
+        scenario: Some("Run"),
+        cluster: Some("cluster.WithJedis"),
+    },
+    Library {
+        name: "lettuce",
+        language: Language::Java,
+        scenario: None,
+        cluster: Some("cluster.WithLettuce"),
+    },
+    Library {
+        name: "redisson",
+        language: Language::Java,
+        scenario: None,
+        cluster: Some("cluster.WithRedisson"),
+    },
+    Library {
+        name: "redis-rs",
+        language: Language::Rust,
+        scenario: Some("flin-clients"),
+        cluster: None,
+    },
 ];
 
 impl Library {
@@ -39,10 +90,9 @@ impl Library {
         Programs::new(workspace, "clients", self.language)?.install(step)
     }
 
-    /// Prepares a command that runs the test program. Its arguments are the address, mode, protocol
-    /// and scenario.
-    pub(super) fn program(&self, workspace: &Workspace) -> Result<Run> {
-        Ok(Programs::new(workspace, "clients", self.language)?.command(self.program))
+    /// Prepares a command that runs one of the library's test programs.
+    pub(super) fn command(&self, workspace: &Workspace, program: &str) -> Result<Run> {
+        Ok(Programs::new(workspace, "clients", self.language)?.command(program))
     }
 }
 
@@ -53,8 +103,9 @@ mod tests {
     #[test]
     fn unknown_library_is_rejected_with_the_available_names() {
         assert_eq!(Library::named("jedis").unwrap().language, Language::Java);
-        let refused = Library::named("lettuce").unwrap_err().to_string();
-        let names = "redis-py, glide, go-redis, rueidis, ioredis, jedis, redis-rs";
+        let refused = Library::named("hiredis").unwrap_err().to_string();
+        let names = "redis-py, glide, go-redis, rueidis, ioredis, node-redis, jedis, lettuce, \
+                     redisson, redis-rs";
         assert!(refused.ends_with(&format!("there is: {names}")), "{refused}");
     }
 }

@@ -1,6 +1,8 @@
 //! Runs one scenario with client libraries in five languages. It runs against Redis to validate the
-//! scenario itself, and against Flin, which must return the same results.
+//! scenario itself, and against Flin, which must return the same results. The [`cluster`] module
+//! tests the libraries' cluster clients while nodes fail and join.
 
+pub(crate) mod cluster;
 mod library;
 mod reply_matcher;
 mod scenario;
@@ -49,6 +51,7 @@ impl Selection {
 #[derive(Debug, Clone, Copy)]
 struct ClientRun {
     library: &'static Library,
+    program: &'static str,
     server: Kind,
     mode: &'static str,
     protocol: u8,
@@ -132,7 +135,8 @@ fn run_all(
     for mode in ["plain", "cluster"] {
         for protocol in [2, 3] {
             for library in &selection.libraries {
-                let client_run = ClientRun { library, server, mode, protocol };
+                let Some(program) = library.scenario else { continue };
+                let client_run = ClientRun { library, program, server, mode, protocol };
                 running.flush_all()?;
                 let (steps, mismatches) =
                     run_client(workspace, scenario, client_run, running, data)
@@ -172,7 +176,7 @@ fn run_client(
     let log = data.join(format!("{client_run}.log").replace(' ', "-"));
     let result = client_run
         .library
-        .program(workspace)?
+        .command(workspace, client_run.program)?
         .args([&server.address(client_run.mode), client_run.mode, &client_run.protocol.to_string()])
         .arg(&script)
         .timeout(RUN_TIMEOUT)

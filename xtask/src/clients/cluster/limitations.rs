@@ -1,0 +1,36 @@
+//! The checks that a client fails on Redis Cluster too, if it was connected during a change. New
+//! clients must pass every check.
+
+use super::Phase::{self, DeadFollower, DeadLeader, LeaderReturned, ScaledUp};
+use super::checks::Check::{self, Count, Events, ReplicaCount, ReplicaScan, Scan, ShardChannels};
+use crate::server::Kind;
+
+/// How a check may fail.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Limitation {
+    /// The client keeps returning errors or missing messages, but nothing it returns is wrong.
+    NoRecovery,
+    WrongResult,
+}
+
+/// Returns the limitation that applies to a check with an old client, if there is one.
+pub(super) fn find(library: &str, server: Kind, phase: Phase, check: Check) -> Option<Limitation> {
+    match (library, phase, check) {
+        // Redis does not tell a client that has no key to look up that there are new primaries.
+        (_, ScaledUp, Scan | Count | ReplicaScan | ReplicaCount) if server == Kind::Redis => {
+            Some(Limitation::WrongResult)
+        }
+        // ioredis forgets a dead primary, and only learns its successor from a command with a key.
+        ("ioredis", DeadLeader, Scan | Count | ReplicaScan | ReplicaCount) => {
+            Some(Limitation::WrongResult)
+        }
+        // Jedis scans every node that it knows, and a failed scan does not refresh the topology.
+        ("jedis", DeadFollower | DeadLeader, Scan | ReplicaScan) => Some(Limitation::NoRecovery),
+        // These libraries do not move all of their subscriptions to the new leader of a slot.
+        ("redis-py" | "lettuce", DeadLeader | ScaledUp, Events)
+        | ("go-redis" | "lettuce", DeadLeader | LeaderReturned | ScaledUp, ShardChannels)
+        | ("redis-py", LeaderReturned | ScaledUp, ShardChannels)
+        | ("redisson", ScaledUp, ShardChannels) => Some(Limitation::NoRecovery),
+        _ => None,
+    }
+}
