@@ -19,8 +19,9 @@ pub(crate) struct Location {
     pub(crate) group: Option<GroupId>,
     pub(crate) spans_slots: bool,
     pub(crate) spans_partitions: bool,
-    /// Whether any of the keys belongs to a key family.
-    pub(crate) has_family: bool,
+    /// Whether port 6384 forwards the request too. It does so for a key in a key family, because a
+    /// client that routes by hash slot cannot find that key's leader.
+    pub(crate) is_always_forwarded: bool,
     pub(crate) keys: usize,
     /// The total size of the request's arguments.
     pub(crate) bytes: usize,
@@ -51,7 +52,7 @@ impl Location {
             }
 
             location.keys += 1;
-            location.has_family |= has_family;
+            location.is_always_forwarded |= has_family;
             location.spans_slots |= location.slot != Some(slot);
             location.spans_partitions |= location.partition != Some(partition);
             location.group.take_if(|first| Some(*first) != group);

@@ -204,11 +204,9 @@ impl RequestBatch {
         }
     }
 
-    /// Returns whether `request` may be forwarded to its leader instead of being redirected. Keys
-    /// in a key family are always forwarded, because a client that routes by hash slot cannot find
-    /// their leader.
+    /// Returns whether `request` may be forwarded to its leader instead of being redirected.
     fn may_forward(&self, request: &LocatedRequest) -> bool {
-        self.submission.mode == Mode::Proxy || request.location.has_family
+        self.submission.mode == Mode::Proxy || request.location.is_always_forwarded
     }
 
     /// Returns whether a finished request has to run again before any later one.

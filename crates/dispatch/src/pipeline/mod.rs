@@ -85,6 +85,8 @@ pub struct Pipeline {
     /// Whether the connection can submit requests again after an attempt has been
     /// [declined](Pipeline::declined).
     pub makes_attempts: bool,
+    /// Whether reads of keys are forwarded to their leaders even on port 6384.
+    pub forwards_reads: bool,
 }
 
 /// The last request of a pipeline, which starts after all earlier requests have finished.
@@ -120,6 +122,7 @@ impl Pipeline {
             may_pause: false,
             is_unordered: false,
             makes_attempts: false,
+            forwards_reads: false,
         }
     }
 
@@ -230,8 +233,10 @@ impl Pipeline {
         stale_reads: bool,
     ) -> Result<(), Value> {
         self.topology.cluster.as_ref().ok_or(LOADING)?;
-        let request =
+        let mut request =
             LocatedRequest::new(self.len(), content, protocol, stale_reads, &self.topology);
+        request.location.is_always_forwarded |=
+            self.forwards_reads && request.only_reads && request.location.keys > 0;
         if self.mode == Mode::Redirect && request.location.spans_slots {
             return Err(CROSSSLOT);
         }
@@ -252,8 +257,11 @@ impl Pipeline {
                     }
                     Some(procedure) => {
                         let call = call.clone();
-                        let mode =
-                            if request.location.has_family { Mode::Proxy } else { self.mode };
+                        let mode = if request.location.is_always_forwarded {
+                            Mode::Proxy
+                        } else {
+                            self.mode
+                        };
                         let last = LastRequest::Procedure { call, procedure, stale_reads, mode };
                         self.last_request = Some(last.into());
                     }

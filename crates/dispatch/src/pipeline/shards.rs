@@ -45,7 +45,7 @@ impl Pipeline {
     /// instead.
     pub(super) fn can_choose_shard(&self, procedure: &Procedure, request: &LocatedRequest) -> bool {
         let is_redirected = self.mode == Mode::Redirect
-            && !request.location.has_family
+            && !request.location.is_always_forwarded
             && !request.location.partition.is_some_and(|partition| self.topology.leads(partition));
 
         match procedure {

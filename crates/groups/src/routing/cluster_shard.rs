@@ -1,8 +1,8 @@
 //! Describes a node in the terms of Redis Cluster, whose clients scan, count and subscribe on each
 //! primary and combine the results.
 //!
-//! A node that leads partitions is a *primary*, and its *shard* consists of these partitions. A node
-//! that leads none, but has all partitions of some primary, is a replica and has that primary's
+//! A node that leads partitions is a *primary*, and its *shard* consists of these partitions. A
+//! node that leads none, but has all partitions of some primary, is a replica and has the same
 //! shard. In a cluster with one Raft group, every node's shard is therefore the whole keyspace, and
 //! a client gets complete answers no matter which node it takes for the primary.
 
@@ -46,7 +46,7 @@ impl Topology {
     }
 
     /// Returns the primaries whose partitions are all placed on `node`, in ascending order.
-    pub fn primaries_replicated_by(&self, node: NodeId) -> Vec<NodeId> {
+    fn primaries_replicated_by(&self, node: NodeId) -> Vec<NodeId> {
         let Some(cluster) = &self.cluster else { return Vec::new() };
 
         let mut has_all = BTreeMap::new();

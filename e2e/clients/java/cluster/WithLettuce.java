@@ -39,7 +39,7 @@ final class WithLettuce extends Client {
 
     var connection = cluster.connect();
     if (readsReplicas) {
-      connection.setReadFrom(ReadFrom.REPLICA);
+      connection.setReadFrom(ReadFrom.REPLICA_PREFERRED);
     }
     commands = connection.sync();
   }

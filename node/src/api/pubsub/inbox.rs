@@ -107,8 +107,8 @@ impl Inbox {
             .is_none_or(|subject| self.state().permissions.as_mut().is_some_and(|may| may(subject)))
     }
 
-    /// Returns whether the receiver gets the keyspace events of `key`. If it would miss them because
-    /// the key's slot has moved, its connection is closed.
+    /// Returns whether the receiver gets the keyspace events of `key`. If it would miss them
+    /// because the key's slot has moved, its connection is closed.
     pub(super) fn accept_event(&self, key: &[u8]) -> bool {
         if !self.admits(Some(Subject::Key(key))) {
             return false;

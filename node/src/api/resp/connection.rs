@@ -39,6 +39,7 @@ use tokio::task::coop;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
+use self::cluster_shard::KnownShard;
 use self::postponed::{Postponed, Request};
 use super::bursts;
 use super::clients::{ConnectionInfo, connection_id};
@@ -85,7 +86,7 @@ pub(super) async fn run(port: Arc<Port>, stream: Socket, close: CancellationToke
         muted: Vec::new(),
         may_block: false,
         history: History::default(),
-        shard_generation: port.services.router().topology().shard.generation,
+        known_shard: KnownShard::new(&port.services.router().topology()),
         publications: Vec::new(),
         has_changed_subscriptions: false,
         after_exec: Vec::new(),
@@ -131,8 +132,7 @@ struct Connection<'a> {
     /// Whether the pipeline begins with a blocking command.
     may_block: bool,
     history: History,
-    /// The latest generation of this node's shard that the client is assumed to know.
-    shard_generation: u64,
+    known_shard: KnownShard,
     /// The memory reserved for the request that is being received or answered, and for the queued
     /// transaction.
     reservation: MemoryReservation,

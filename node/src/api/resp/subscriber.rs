@@ -112,8 +112,8 @@ impl Subscriber {
         }
     }
 
-    /// Unsubscribes from the shard channels that have left the node's shard, and returns the notices
-    /// for the client. It subscribes at their new node, and would otherwise get each message twice.
+    /// Unsubscribes from the shard channels that have left the node's shard, and returns the
+    /// notices to send. A client that also subscribes at their new node would get duplicates.
     pub(super) fn end_moved_subscriptions(&mut self) -> Vec<Value> {
         let Some(shard) = &mut self.shard else { return Vec::new() };
         let topology = shard.router.topology();

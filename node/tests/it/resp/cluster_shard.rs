@@ -94,8 +94,15 @@ async fn older_connection_is_told_once_that_slots_have_moved() {
         assert!(!wire.query(request).await.starts_with('-'), "{request}");
     }
 
+    // A client that repeats its scan without a refresh must still find every key.
+    let found =
+        async |wire: &mut Wire| wire.query("SCAN 0 COUNT 1000").await.matches("key:").count();
+    assert_eq!(found(&mut wires[0]).await, KEYS);
+
     refreshed.query("CLUSTER SLOTS").await;
-    assert!(refreshed.query("DBSIZE").await.starts_with(':'));
+    let own_keys = found(&mut refreshed).await;
+    assert!(own_keys < KEYS);
+    assert_eq!(refreshed.query("DBSIZE").await, format!(":{own_keys}"));
 }
 
 #[tokio::test]
@@ -156,32 +163,23 @@ async fn shard_channel_follows_its_slot() {
 }
 
 #[tokio::test]
-async fn cluster_nodes_shows_each_library_the_replicas_that_it_can_use() {
+async fn only_a_node_without_slots_is_a_replica_where_nodes_have_one_role() {
     let layout = Layout { leaders: [1, 1, 1, 1, 2, 2, 2, 2], ..Layout::MANY_GROUPS };
     let (_cluster, port, _) = start(layout).await;
+    let mut wire = Wire::connect(port.address).await;
 
-    for (library, expected) in [
-        ("", &["1 master -", "2 master -", "3 slave -"][..]),
-        ("redis-py", &["1 master -", "2 master -", "3 slave 1"]),
-        (
-            "Lettuce(spring)",
-            &["1 master -", "2 master -", "3 slave 1", "1 slave 2", "2 slave 1", "3 slave 2"],
-        ),
-    ] {
-        let mut wire = Wire::connect(port.address).await;
-        assert_eq!(wire.query(&format!("CLIENT SETINFO LIB-NAME '{library}'")).await, "OK");
-        let reply = wire.query("CLUSTER NODES").await.replace("myself,", "").replace(",fail", "");
+    let reply = wire.query("CLUSTER NODES").await.replace("myself,", "").replace(",fail", "");
+    let mut roles = Vec::new();
+    for line in reply.trim_matches('"').split_terminator("\\n") {
+        let fields: Vec<_> = line.split(' ').map(|field| field.trim_start_matches('0')).collect();
+        roles.push([fields[0], fields[2], fields[3]].join(" "));
+    }
+    assert_eq!(roles, ["1 master -", "2 master -", "3 slave 1"]);
 
-        let mut ids = BTreeSet::new();
-        let mut roles = Vec::new();
-        for line in reply.trim_matches('"').split_terminator("\\n") {
-            let [id, address, role, primary, ..] = line.split(' ').collect::<Vec<_>>()[..] else {
-                panic!("{line} is too short")
-            };
-            assert!(ids.insert(id), "{reply}");
-            roles.push(format!("{} {role} {}", &address[5..6], primary.trim_start_matches('0')));
-        }
-        assert_eq!(roles, expected, "{library}");
+    for (library, replicas) in [("redis-py", 4), ("ioredis", 1), ("node-redis(app)", 1)] {
+        wire.query(&format!("CLIENT SETINFO LIB-NAME {library}")).await;
+        let shards = wire.query("CLUSTER SHARDS").await;
+        assert_eq!(shards.matches("\"replica\"").count(), replicas, "{library}: {shards}");
     }
 }
 
@@ -192,7 +190,8 @@ async fn library_can_be_loaded_and_deleted_on_every_primary() {
         let register = format!("redis.register_function('f', function() return {result} end)");
         format!(r##"FUNCTION LOAD "#!lua name=lib\n{register}""##)
     };
-    let (first, other) = (load(1), load(2));
+    let first = load(1);
+    let other = load(2);
     let exists = "-ERR Library 'lib' already exists";
 
     converse(port.address, &format!("{first} => \"lib\"\n{first} => \"lib\"")).await;

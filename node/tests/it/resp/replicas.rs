@@ -43,6 +43,7 @@ async fn wait_until_fresh(cluster: &TestCluster) {
 async fn follower_serves_reads_after_readonly_and_returns_moved_after_readwrite() {
     let (cluster, _ports, mut wire) = follower_of_a(Mode::Redirect).await;
     let moved = format!("-MOVED {} node-1.example:6384", slot_of(b"a"));
+    wire.query("CLIENT SETINFO LIB-NAME test").await;
     assert_eq!(wire.query("GET a").await, moved);
     assert_eq!(wire.query("READONLY").await, "OK");
     assert_eq!(wire.query("GET a").await, "\"1\"");
@@ -63,6 +64,21 @@ async fn follower_serves_reads_after_readonly_and_returns_moved_after_readwrite(
         wire.query(end).await;
         assert_eq!(wire.query("GET a").await, moved, "{end}");
     }
+}
+
+#[tokio::test]
+async fn client_without_a_library_name_reads_current_data_from_a_follower() {
+    let (cluster, [leader, _follower], mut wire) = follower_of_a(Mode::Redirect).await;
+    cluster.network.hold_messages_to(2);
+    converse(leader.address, "SET a 2 => OK").await;
+
+    wire.query("READONLY").await;
+    assert_eq!(wire.query("GET a").await, "\"2\"");
+    assert_eq!(wire.query("MGET a {a}b").await, "[\"2\" nil]");
+    assert!(wire.query("SET a 3").await.starts_with("-MOVED"));
+
+    wire.query("CLIENT SETINFO LIB-NAME test").await;
+    assert_eq!(wire.query("GET a").await, "\"1\"");
 }
 
 #[tokio::test]

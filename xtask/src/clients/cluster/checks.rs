@@ -1,7 +1,7 @@
 //! The checks that each library must pass in each state of the cluster.
 //!
 //! A client that was connected during a change may return errors until it has caught up, but it
-//! must never return a wrong result. A client that connects afterwards must work at once.
+//! must never return a wrong result. A client that connects afterwards must work immediately.
 
 use std::collections::BTreeSet;
 use std::ops::Range;

@@ -20,6 +20,10 @@ pub(super) fn find(library: &str, server: Kind, phase: Phase, check: Check) -> O
         (_, ScaledUp, Scan | Count | ReplicaScan | ReplicaCount) if server == Kind::Redis => {
             Some(Limitation::WrongResult)
         }
+        // Flin fails their first count, but these libraries do not refresh their topology for that.
+        ("node-redis" | "ioredis" | "jedis", ScaledUp, Count | ReplicaCount) => {
+            Some(Limitation::WrongResult)
+        }
         // ioredis forgets a dead primary, and only learns its successor from a command with a key.
         ("ioredis", DeadLeader, Scan | Count | ReplicaScan | ReplicaCount) => {
             Some(Limitation::WrongResult)

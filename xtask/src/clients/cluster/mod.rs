@@ -142,7 +142,7 @@ impl Trial<'_> {
 
         for (checker, mut report) in self.checkers.iter_mut().zip(results) {
             if phase == Phase::Healthy {
-                report.add("use of replicas", check_use_of_replicas(checker, server, &self.nodes));
+                report.add("use of replicas", check_use_of_replicas(checker, &self.nodes));
             }
 
             let name = format!("{} {phase:?} against {}", checker.library, server.name());
@@ -218,13 +218,9 @@ fn check_library(checker: &mut Checker, server: Kind, phase: Phase, seeds: &str)
 
 /// Checks that followers serve the replica reads, because a library may silently use the leader
 /// instead. No other library may read at the same time.
-fn check_use_of_replicas(checker: &mut Checker, server: Kind, nodes: &Nodes) -> Result<()> {
+fn check_use_of_replicas(checker: &mut Checker, nodes: &Nodes) -> Result<()> {
     let before = nodes.follower_reads()?;
     checker.run(Check::ReplicaRead)?;
-    let uses_replicas = nodes.follower_reads()? > before;
-
-    // Redisson would use replicas by default and then miss its own writes, so Flin shows it none.
-    let is_expected = !(checker.library == "redisson" && server == Kind::Flin);
-    ensure!(uses_replicas == is_expected, "followers served reads: {uses_replicas}");
+    ensure!(nodes.follower_reads()? > before, "followers served no reads");
     Ok(())
 }

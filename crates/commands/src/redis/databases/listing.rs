@@ -4,9 +4,9 @@
 //! A cursor needs no state on any node, and stays valid across concurrent writes and leader
 //! changes. Keys that the user may not see are omitted.
 //!
-//! On port 6384, a scan covers only some partitions, and the low bits of its cursor are a *tag* that
-//! identifies them. If one of them moves away, its new node's scan may already have passed it. The
-//! scan then continues over all remaining partitions, which can repeat keys but misses none.
+//! On port 6384, a scan covers only some partitions, and the low bits of its cursor are a *tag*
+//! that identifies them. If one of them moves away, its new node's scan may already have passed it.
+//! The scan then continues over all remaining partitions, which can repeat keys but misses none.
 
 use std::collections::BTreeSet;
 
@@ -33,6 +33,8 @@ const TAG_BITS: u32 = 12;
 const TAG_MAX: u64 = (1 << TAG_BITS) - 1;
 /// The tag of a scan that covers all partitions.
 const ALL_PARTITIONS: u64 = 0;
+/// The cursor that starts a scan of all partitions on port 6384. No generation has its tag.
+pub const FULL_SCAN_CURSOR: &str = "1";
 
 /// The maximum number of partitions that are read concurrently. The number starts at 1 and doubles
 /// as long as too few keys are found.
@@ -132,7 +134,7 @@ impl<P: Partitions> Listing<'_, P> {
     /// Returns the partitions that the scan with `cursor` covers, and the tag for its next cursor.
     fn scanned_partitions(&self, cursor: u64) -> (Vec<PartitionId>, u64) {
         if let Some(generation) = self.partitions.generation() {
-            let tag = 1 + generation % TAG_MAX;
+            let tag = 2 + generation % (TAG_MAX - 1);
             if cursor == 0 || cursor & TAG_MAX == tag {
                 return (self.partitions.included(), tag);
             }

@@ -10,7 +10,7 @@ use flin_data::operation::Kind;
 use flin_resp::Value;
 
 use self::listing::Listing;
-pub use self::listing::names;
+pub use self::listing::{FULL_SCAN_CURSOR, names};
 use self::partitions::InTransaction;
 pub use self::partitions::Partitions;
 pub(crate) use self::read_ahead::ScanReadAhead;

@@ -9,8 +9,6 @@
 //! Some programs probe for a cluster. Port 6380 therefore rejects INFO, as a single Redis server
 //! does. It describes the topology only for the cluster clients that are seeded with it.
 
-mod nodes;
-
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
@@ -30,6 +28,9 @@ use crate::api::resp::session::Session;
 /// The `LIB-NAME`s of the libraries that detect a cluster by asking for its topology: rueidis and
 /// its fork valkey-go.
 const PROBING_LIBRARIES: [&str; 2] = ["rueidis", "valkey"];
+
+/// The libraries that fail if a node is listed both as a primary and as a replica.
+const SINGLE_ROLE_LIBRARIES: [&str; 2] = ["ioredis", "node-redis"];
 
 const NO_CLUSTER: Value = errors::static_error("ERR This instance has cluster support disabled");
 
@@ -72,13 +73,19 @@ pub(super) fn answer(
         if is_single_server && !session.stale_reads.is_allowed {
             return ranges(topology, cluster, |_| false);
         }
-        leaders_first(ranges(topology, cluster, is_listed))
+        let mut ranges = ranges(topology, cluster, is_listed);
+        if SINGLE_ROLE_LIBRARIES.contains(&&*library) {
+            for range in &mut ranges {
+                range.replicas.retain(|node| topology.primary_of(*node) == Some(range.node));
+            }
+        }
+        leaders_first(ranges)
     };
 
     // As in Redis, SLOTS omits the failed replicas, and the other replies mark them.
     match name {
         "info" => info(topology, cluster),
-        "nodes" => nodes::describe(topology, cluster, &failed, &library),
+        "nodes" => nodes(topology, cluster, &failed),
         "shards" => shards(cluster, listed_ranges(&|_| true), &failed),
         "slots" => slots(cluster, listed_ranges(&|node| !failed.contains(&node))),
         _ => SYNTAX,
@@ -211,6 +218,33 @@ fn shard_node(
         ("health", Value::text(if failed.contains(&node) { "fail" } else { "online" })),
     ];
     Value::map(fields)
+}
+
+/// Builds the CLUSTER NODES reply, with one line per node: `id host:port@peer-port flags primary
+/// ping pong epoch link slots...`. A line has only one role, so a primary is never a replica here.
+fn nodes(topology: &Topology, cluster: &ClusterState, failed: &BTreeSet<NodeId>) -> Value {
+    let by_node = ranges_by_node(topology, cluster);
+    let mut lines = String::new();
+    for (node, member) in &cluster.members {
+        let (host, port) = split_address(&member.client_address);
+        let (_, peer_port) = split_address(&member.peer_address);
+        lines += &format!("{} {host}:{port}@{peer_port} ", id(*node));
+
+        let myself = if *node == topology.node { "myself," } else { "" };
+        let fail = if failed.contains(node) { ",fail" } else { "" };
+        lines += &match topology.primary_of(*node) {
+            Some(primary) if primary != *node => format!("{myself}slave{fail} {}", id(primary)),
+            _ => format!("{myself}master{fail} -"),
+        };
+
+        let link = if failed.contains(node) { "disconnected" } else { "connected" };
+        lines += &format!(" 0 0 {} {link}", cluster.revision);
+        for range in by_node.get(node).into_iter().flatten() {
+            lines += &format!(" {}-{}", range.first, range.last);
+        }
+        lines.push('\n');
+    }
+    Value::Verbatim(lines.into())
 }
 
 fn info(topology: &Topology, cluster: &ClusterState) -> Value {

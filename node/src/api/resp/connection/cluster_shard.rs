@@ -5,6 +5,7 @@
 
 use bytes::Bytes;
 use flin_commands::errors::static_error;
+use flin_commands::redis::databases::FULL_SCAN_CURSOR;
 use flin_commands::{Command, Mode};
 use flin_data::slot::slot_of;
 use flin_groups::routing::requests::{RequestError, Topology};
@@ -19,38 +20,71 @@ const SLOTS_HAVE_MOVED: Value = static_error(
      the command on all primaries",
 );
 
+/// What a connection's client knows about this node's shard, as generations of the shard.
+pub(super) struct KnownShard {
+    /// The generation in which the connection was opened, or last asked for the topology.
+    seen: u64,
+    /// The generation in which the client was last told that slots have moved.
+    announced: u64,
+}
+
+impl KnownShard {
+    pub(super) fn new(topology: &Topology) -> Self {
+        KnownShard { seen: topology.shard.generation, announced: topology.shard.generation }
+    }
+}
+
 impl Connection<'_> {
-    /// Returns the error for a request that may be based on an outdated topology.
-    pub(super) fn shard_rejection(
+    /// Checks a request that may be based on an outdated topology. Returns its error, or widens it
+    /// if it starts a scan.
+    pub(super) fn check_shard(
         &mut self,
         topology: &Topology,
         command: &Command,
-        arguments: &[Bytes],
+        arguments: &mut [Bytes],
     ) -> Option<Value> {
-        if self.port.options.mode == Mode::Proxy {
+        if self.port.options.mode == Mode::Proxy || self.session.transaction.is_open() {
             return None;
         }
         if command.name == "ssubscribe" {
             let foreign = arguments[1..].iter().find(|name| !topology.shard_contains(name))?;
             return Some(redirect(topology, foreign));
         }
-        if self.shard_generation == topology.shard.generation {
+        let generation = topology.shard.generation;
+        if self.known_shard.seen == generation {
             return None;
         }
 
         // A scan that is under way notices the move by its cursor.
-        let rejection = match command.innermost(arguments)?.name {
-            "nodes" | "shards" | "slots" => None,
-            "dbsize" | "keys" if !self.session.transaction.is_open() => Some(SLOTS_HAVE_MOVED),
-            "scan" if arguments[1] == "0" && !self.session.transaction.is_open() => {
-                Some(SLOTS_HAVE_MOVED)
-            }
-            _ => return None,
-        };
+        let name = command.innermost(arguments)?.name;
+        let starts_scan = name == "scan" && arguments[1] == "0";
+        if matches!(name, "nodes" | "shards" | "slots") {
+            self.known_shard = KnownShard::new(topology);
+        }
+        if !starts_scan && !matches!(name, "dbsize" | "keys") {
+            return None;
+        }
 
-        // The client may refresh its topology on another connection, so it is only told once.
-        self.shard_generation = topology.shard.generation;
-        rejection
+        // The client may refresh its topology on another connection, so it is only told once. Some
+        // libraries do not refresh it at all, so their scans must cover the other shards too.
+        if self.known_shard.announced != generation {
+            self.known_shard.announced = generation;
+            return Some(SLOTS_HAVE_MOVED);
+        }
+        if starts_scan {
+            arguments[1] = FULL_SCAN_CURSOR.into();
+        }
+        None
+    }
+
+    /// Returns whether `READONLY` lets this node answer reads, but not from stale data.
+    ///
+    /// Redisson reads from replicas by default. A follower applies entries in batches, so a program
+    /// would rarely see its own writes. Redisson can only be recognized by its lack of a name.
+    pub(super) fn needs_current_reads(&self) -> bool {
+        self.session.stale_reads.is_allowed
+            && self.port.options.mode == Mode::Redirect
+            && self.session.info.labels().library.is_empty()
     }
 }
 

@@ -90,7 +90,7 @@ impl Connection<'_> {
         let rejection = rejection
             .or_else(|| self.session.authorize(command?, arguments).err())
             .or_else(|| pubsub_rejection(self.port, command?))
-            .or_else(|| self.shard_rejection(pipeline.topology(), command?, arguments));
+            .or_else(|| self.check_shard(pipeline.topology(), command?, arguments));
         if let Some(rejection) = rejection {
             if follows_attempt {
                 self.postponed.keep_attempted(mem::take(arguments));
@@ -151,7 +151,9 @@ impl Connection<'_> {
             self.feed_monitors(command, &call.arguments);
         }
 
-        let stale_reads = self.note_request(command, &call.arguments, pipeline.topology());
+        pipeline.forwards_reads = self.needs_current_reads();
+        let stale_reads = self.note_request(command, &call.arguments, pipeline.topology())
+            && !pipeline.forwards_reads;
         let may_be_attempt = command.has(Flag::Blocking) && !would_wait;
         let may_repeat = may_be_attempt || pipeline.first_attempt().is_some();
         let copy = may_repeat.then(|| call.arguments.clone());

@@ -1,8 +1,8 @@
 //! Compares port 6384 with a Redis Cluster of three primaries and three replicas, in what a client
 //! library does on each node.
 //!
-//! The two have different numbers of nodes, so their replies cannot be compared one by one. Instead,
-//! a minimal cluster client combines the replies of all primaries into an [`Observation`].
+//! The two have different numbers of nodes, so their replies cannot be compared one by one.
+//! Instead, a minimal cluster client combines the replies of all primaries into an [`Observation`].
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -101,8 +101,8 @@ impl Topology {
         topology
     }
 
-    /// Waits until each of the three commands offers exactly the `live` nodes, and they agree on the
-    /// primaries.
+    /// Waits until each of the three commands offers exactly the `live` nodes, and they agree on
+    /// the primaries.
     async fn settled(live: &[String]) -> Topology {
         let expected: BTreeSet<_> = live.iter().cloned().collect();
         let deadline = Instant::now() + TIMEOUT;
