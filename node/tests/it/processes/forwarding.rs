@@ -332,7 +332,7 @@ async fn wait_until_all_have_applied(cluster: &Cluster, partition: u16) {
     let key = format!("{}:last", hash_tag_for(partition, 0));
     assert_eq!(connect(cluster, 0).await.query(&format!("SET {key} 1")).await, "OK");
     for node in 0..NODES {
-        // The cluster port does not forward this read, so the value comes from the node's own replica.
+        // The cluster port does not forward this read, so the node's own replica answers it.
         let address = cluster.cluster_resp_address(node).parse().expect("an address");
         let mut wire = Wire::connect(address).await;
         assert_eq!(wire.query("CLIENT SETINFO LIB-NAME test").await, "OK");
