@@ -2,8 +2,8 @@
 //! flags.
 
 use std::fs::{self, File};
-use std::io::ErrorKind;
-use std::net::{Ipv4Addr, TcpListener};
+use std::io::{self, ErrorKind};
+use std::net::Ipv4Addr;
 use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -14,6 +14,7 @@ use flin_storage::ids::{ClusterId, NodeId};
 use flin_tls::{Authority, CA_FILE, Connector, Mode, valid_for};
 use rustix::fs::{FlockOperation, flock};
 use rustix::io::Errno;
+use tokio::net::TcpSocket;
 
 use super::{DevError, DevOptions, PORTS_PER_NODE};
 use crate::api::listener::PortKind;
@@ -97,14 +98,19 @@ fn nodes(options: &DevOptions) -> Result<Vec<NodePlan>, DevError> {
 /// out of range.
 pub(super) fn check_ports(options: &DevOptions) -> Result<(), DevError> {
     let ports = nodes(options)?.into_iter().flat_map(|node| node.first_port..=node.first_port + 4);
-    let is_in_use = |port: &u16| {
-        let bound = TcpListener::bind((Ipv4Addr::LOCALHOST, *port));
-        bound.is_err_and(|error| error.kind() == ErrorKind::AddrInUse)
-    };
+    let is_in_use =
+        |port: &u16| try_bind(*port).is_err_and(|error| error.kind() == ErrorKind::AddrInUse);
     match ports.filter(is_in_use).collect::<Vec<_>>() {
         ports if ports.is_empty() => Ok(()),
         ports => Err(DevError::PortsInUse { ports }),
     }
+}
+
+/// Binds `port` without listening, because a client that waits for the node would get connected.
+fn try_bind(port: u16) -> io::Result<()> {
+    let socket = TcpSocket::new_v4()?;
+    socket.set_reuseaddr(true)?;
+    socket.bind((Ipv4Addr::LOCALHOST, port).into())
 }
 
 impl Plan {

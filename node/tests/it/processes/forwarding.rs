@@ -190,7 +190,8 @@ async fn query(wire: &mut Wire, words: &[Bytes]) -> String {
 }
 
 /// Sends every command to every partition through every node, and compares the replies.
-async fn assert_replies_are_the_same_through_every_node(cluster: &Cluster) {
+/// The commands in `omitted` are not sent.
+async fn assert_replies_are_the_same_through_every_node(cluster: &Cluster, omitted: &[&str]) {
     let mut requests: Vec<&str> =
         REQUESTS.split(['|', '\n']).map(str::trim).filter(|request| !request.is_empty()).collect();
     requests.extend(MORE_REQUESTS);
@@ -206,6 +207,7 @@ async fn assert_replies_are_the_same_through_every_node(cluster: &Cluster) {
         let is_tried = is_elsewhere || requests.iter().any(is_asked);
         assert!(is_tried, "{} is not tested", command.name);
     }
+    requests.retain(|request| !omitted.iter().any(|name| request.starts_with(name)));
 
     for partition in 0..PARTITIONS {
         let mut expected: Option<Vec<(String, String)>> = None;
@@ -272,7 +274,7 @@ async fn replies(
 async fn reply_of_every_command_is_the_same_through_every_node() {
     let cluster = Cluster::start(NODES, PARTITIONS, &[]).await;
     cluster.ready().await;
-    assert_replies_are_the_same_through_every_node(&cluster).await;
+    assert_replies_are_the_same_through_every_node(&cluster, &[]).await;
 }
 
 /// Starts a cluster in which node 0 runs the current version and the other nodes run the last
@@ -301,7 +303,8 @@ async fn cluster_of_two_versions() -> Cluster {
 #[ignore = "needs the last release"]
 async fn reply_of_every_command_is_the_same_through_nodes_of_two_versions() {
     let cluster = cluster_of_two_versions().await;
-    assert_replies_are_the_same_through_every_node(&cluster).await;
+    let unknown_to_the_last_release = ["JSON.NUMPOWBY"];
+    assert_replies_are_the_same_through_every_node(&cluster, &unknown_to_the_last_release).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
