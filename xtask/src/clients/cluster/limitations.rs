@@ -34,7 +34,7 @@ pub(super) fn find(library: &str, server: Kind, phase: Phase, check: Check) -> O
         ("redis-py" | "lettuce", DeadLeader | ScaledUp, Events)
         | ("go-redis" | "lettuce", DeadLeader | LeaderReturned | ScaledUp, ShardChannels)
         | ("redis-py", LeaderReturned | ScaledUp, ShardChannels)
-        | ("redisson", ScaledUp, ShardChannels) => Some(Limitation::NoRecovery),
+        | ("redisson", ScaledUp, Events | ShardChannels) => Some(Limitation::NoRecovery),
         _ => None,
     }
 }
