@@ -76,8 +76,10 @@ func (q *Queue) Work(
 	handle func(context.Context, Job) error,
 ) error {
 	switch {
-	case options.Concurrency < 0 || (options.Lease != 0 && options.Lease < leaseMin):
-		return errors.New("flin: Concurrency must be at least 1, and Lease at least a second")
+	case options.Concurrency < 0:
+		return errors.New("flin: Concurrency must not be negative")
+	case options.Lease != 0 && options.Lease < leaseMin:
+		return errors.New("flin: Lease must be at least a second")
 	case options.Timeout < 0 || options.ShutdownTimeout < 0:
 		return errors.New("flin: Timeout and ShutdownTimeout must not be negative")
 	case handle == nil:

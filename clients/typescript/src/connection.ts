@@ -31,6 +31,8 @@ export interface Limit {
 export interface RequestOptions extends Limit {
   /** How long the node may deliberately wait before it replies. */
   blockMs?: number;
+  /** Gives up on a silent node after this time, if that is earlier than usual. */
+  silenceMs?: number;
   /** Replaces the arguments from the second attempt on. */
   retryArgs?: Argument[];
 }
@@ -320,11 +322,16 @@ export class Connection {
     link.silentMs = bytesRead === link.bytesRead ? link.silentMs + elapsedMs : 0;
     link.bytesRead = bytesRead;
     link.checkedAt = now;
-    if (link.silentMs < NODE_TIMEOUT_MS) return;
+    if (link.silentMs === 0) return;
+
+    let timeoutMs = NODE_TIMEOUT_MS;
+    for (const { options } of link.inFlight) {
+      timeoutMs = Math.min(timeoutMs, options.silenceMs ?? Infinity);
+    }
 
     // Blocking commands and large requests may take longer.
     for (const request of link.inFlight) {
-      if (link.silentMs < NODE_TIMEOUT_MS + extraTimeMs(request)) return;
+      if (link.silentMs < timeoutMs + extraTimeMs(request)) return;
     }
     this.#fail(link, new Error(`the node has not replied for ${Math.round(link.silentMs)} ms`));
   }
@@ -344,7 +351,7 @@ function isTransient(error: Error): boolean {
   return /^(TRYAGAIN|CLUSTERDOWN|LOADING|UNKNOWNOUTCOME) /.test(error.message);
 }
 
-/** Returns how much longer than `NODE_TIMEOUT_MS` the reply to a request may take. */
+/** Returns how much longer than usual the reply to a request may take. */
 function extraTimeMs({ args, options }: Request): number {
   let bytes = 0;
   for (const argument of args) {

@@ -178,6 +178,22 @@ describe("a worker", SUITE, () => {
     relay.reset();
   });
 
+  test("leaves a silent node before its lease ends", async (context) => {
+    const fixture = new Fixture(context);
+    const { relay, queue } = await fixture.relayed();
+    await queue.push("x");
+    const silences = () => fixture.reported(/Q\.EXTEND .* has not replied/);
+
+    const handle = async () => {
+      relay.dropsRequests = true;
+      await until(() => silences().length > 0);
+      relay.reset();
+    };
+    fixture.work(handle, { leaseMs: 6000 }, queue);
+    await fixture.untilEmpty();
+    assert.match(String(silences()[0]), /has not replied for 2\d{3} ms/);
+  });
+
   test("recovers the messages of a take whose reply was lost", async (context) => {
     const fixture = new Fixture(context);
     const { relay, queue } = await fixture.relayed();

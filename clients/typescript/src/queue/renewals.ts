@@ -5,6 +5,8 @@ import { BATCH_LENGTH_MAX } from "../encoding.js";
 import { isReply, type Report } from "../errors.js";
 import type { Lease } from "./job.js";
 
+const SILENCE_MS_MIN = 500;
+
 export class Renewals {
   readonly #connection: Connection;
   readonly #queue: string;
@@ -45,10 +47,12 @@ export class Renewals {
   }
 
   async #extend(leases: Lease[], deadline: number): Promise<void> {
-    const { durationMs } = leases[0] as Lease;
+    const { durationMs, renewalIntervalMs } = leases[0] as Lease;
+    // If the node is silent, the next one must be asked while the lease still lasts.
+    const options = { deadline, silenceMs: Math.max(renewalIntervalMs, SILENCE_MS_MIN) };
     const args = [this.#queue, durationMs, ...leases.map((lease) => lease.receipt)];
     try {
-      const { value, sentAt } = await this.#connection.send<string>("Q.EXTEND", args, { deadline });
+      const { value, sentAt } = await this.#connection.send<string>("Q.EXTEND", args, options);
       const renewed = Number(value);
       const held = leases.filter((lease) => lease.isHeld);
 
