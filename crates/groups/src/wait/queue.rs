@@ -4,6 +4,10 @@
 //! A push waits for the turns that it grants, except for the turns of *watchers*, which are stream
 //! readers and queue workers.
 //!
+//! A watcher's client may be gone, or may have found an item in another key, without the leader
+//! knowing. Whenever a watcher is told about an item, another one therefore becomes the *backup*,
+//! and checks a little later whether the item is still there.
+//!
 //! A turn does not reserve anything, because the waiter takes its item with an ordinary write. All
 //! of this state can therefore be lost at any time without harm.
 
@@ -39,6 +43,7 @@ pub(super) struct Waiter {
     pub(super) pop: Pop,
     /// Whether the awaited stream has been deleted since the waiter's last request arrived.
     is_deleted: bool,
+    is_backup: bool,
     pub(super) wake: Arc<Notify>,
 }
 
@@ -77,6 +82,7 @@ impl WaitQueue {
             turn,
             pop: Pop::Outstanding,
             is_deleted: false,
+            is_backup: false,
             wake: wake.clone(),
         };
         self.waiters.insert(id, waiter);
@@ -157,6 +163,41 @@ impl WaitQueue {
     pub(crate) fn accept(&mut self, id: WaiterId) {
         if let Some(Waiter { turn: Some(turn), .. }) = self.waiters.get_mut(&id) {
             turn.is_accepted = true;
+        }
+    }
+
+    /// Chooses a backup for the watcher `id`, which has been told about an item, unless there
+    /// already is one. The newest watcher is the most likely to still have its client.
+    pub(super) fn choose_backup(&mut self, id: WaiterId) {
+        let Some(told) = self.waiters.get(&id).filter(|told| told.takes_items()) else { return };
+        let what = told.what.clone();
+
+        let mut newest = None;
+        for (other, waiter) in &mut self.waiters {
+            if *other == id || !waiter.is_watcher || waiter.what != what || waiter.turn.is_some() {
+                continue;
+            }
+            if waiter.is_backup {
+                return;
+            }
+            newest = Some(waiter);
+        }
+
+        if let Some(backup) = newest {
+            backup.is_backup = true;
+            backup.wake.notify_one();
+        }
+    }
+
+    /// Returns whether a waiter has only been woken to act as the backup.
+    pub(super) fn is_backup(&self, id: WaiterId) -> bool {
+        self.waiters.get(&id).is_some_and(|waiter| waiter.is_backup && waiter.turn.is_none())
+    }
+
+    /// Lets another watcher become the backup, because this one is about to check its key.
+    pub(super) fn end_backup(&mut self, id: WaiterId) {
+        if let Some(waiter) = self.waiters.get_mut(&id) {
+            waiter.is_backup = false;
         }
     }
 
@@ -331,6 +372,22 @@ mod tests {
             assert_eq!(wakes.map(|wake| wake.notified().now_or_never().is_some()), woken);
             assert!(queue.in_turn(&(0..1)).is_empty());
         }
+    }
+
+    #[test]
+    fn only_the_newest_idle_watcher_becomes_the_backup() {
+        let queues = WaitQueues::default();
+        let mut queue = WaitQueue::default();
+        let ids = [(); 4].map(|()| queues.new_watcher());
+        for id in &ids[..3] {
+            queue.join(*id, &WaitFor::Message, true, 100);
+        }
+        queue.pushed(0, 1);
+        queue.choose_backup(ids[0]);
+
+        queue.join(ids[3], &WaitFor::Message, true, 100);
+        queue.choose_backup(ids[0]);
+        assert_eq!(ids.map(|id| queue.is_backup(id)), [false, false, true, false]);
     }
 
     #[test]

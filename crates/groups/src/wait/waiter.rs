@@ -13,6 +13,9 @@ use crate::routing::requests::{BatchResult, Operations, read_barrier};
 use crate::wait::queue::{TURN_TIMEOUT_MS, WaitQueue};
 use crate::wait::table::WaitQueues;
 
+/// How long a [backup](crate::wait::queue) gives another watcher's client to take an item.
+const BACKUP_DELAY: Duration = Duration::from_millis(5);
+
 /// A client's place in the wait queue of a key.
 struct Place<'a> {
     queues: &'a WaitQueues,
@@ -95,6 +98,9 @@ impl Groups {
                 [Reply::Int(ms @ 1..)] => ms.unsigned_abs(),
                 _ => {
                     place.with(|queue| queue.accept(id));
+                    if place.is_watcher {
+                        place.with(|queue| queue.choose_backup(id));
+                    }
                     return Ok(found);
                 }
             };
@@ -115,6 +121,13 @@ impl Groups {
             {
                 // A message can become due without any write marking it as ready.
                 return Ok(vec![if due_in_ms <= left_ms { Reply::AVAILABLE } else { Reply::Nil }]);
+            }
+
+            if place.is_watcher {
+                if place.with(|queue| queue.is_backup(id)) {
+                    with_timeout(clock, BACKUP_DELAY, wake.notified()).await;
+                }
+                place.with(|queue| queue.end_backup(id));
             }
         }
         Ok(vec![Reply::Nil])
