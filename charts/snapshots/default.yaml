@@ -439,7 +439,7 @@ spec:
                     nullable: true
                     type: boolean
                   slowlogThresholdMs:
-                    description: Requests that take at least this many milliseconds are listed by `SLOWLOG GET`.
+                    description: Requests that run for at least this many milliseconds are listed by `SLOWLOG GET`.
                     format: int32
                     maximum: 3600000.0
                     minimum: 0.0

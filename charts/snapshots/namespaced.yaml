@@ -50,7 +50,7 @@ spec:
     - from:
         - podSelector:
             matchLabels: {app.kubernetes.io/name: flin, app.kubernetes.io/component: backup}
-      ports: [{port: 6381}]
+      ports: [{port: 6380}, {port: 6381}]
     - from:
         - namespaceSelector:
             matchLabels: {kubernetes.io/metadata.name: "flin-system"}
@@ -93,7 +93,7 @@ spec:
     - from:
         - podSelector:
             matchLabels: {app.kubernetes.io/name: flin, app.kubernetes.io/component: backup}
-      ports: [{port: 6381}]
+      ports: [{port: 6380}, {port: 6381}]
     - from:
         - namespaceSelector:
             matchLabels: {kubernetes.io/metadata.name: "flin-system"}

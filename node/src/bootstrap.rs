@@ -16,6 +16,9 @@ use serde::{Deserialize, Serialize};
 /// The maximum size of a bootstrap file. A file with 1,000 members needs less than half of this.
 const FILE_BYTES_MAX: u64 = 1 << 20;
 
+/// The number of partitions of a cluster that `flin-node` creates itself.
+pub(crate) const PARTITIONS_DEFAULT: u16 = 64;
+
 /// Whether the cluster already exists.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Phase {
@@ -105,6 +108,11 @@ impl Bootstrap {
         let more = if more > 0 { format!(" and {more} more") } else { String::new() };
         names.join(", ") + &more
     }
+}
+
+/// Returns a random id for a new cluster. It is never zero, which means "no cluster".
+pub(crate) fn new_cluster_id() -> ClusterId {
+    ClusterId(rand::random::<u128>().max(1))
 }
 
 /// Reads the parts of the file at `path` that are the same for every node.

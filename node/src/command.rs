@@ -1,4 +1,4 @@
-//! The `flin-node server|dev|config|version` command line and its exit codes.
+//! The `flin-node server|standalone|dev|config|version` command line and its exit codes.
 
 use std::error::Error;
 use std::io::{self, IsTerminal as _, Write as _};
@@ -18,6 +18,7 @@ use crate::panics;
 use crate::peer::cluster::JoinError;
 use crate::server::{self, ServerError, Signals};
 use crate::settings::{self, Given, Settings, SettingsError};
+use crate::standalone::{self, StandaloneError};
 
 /// A flag, setting, secret or bootstrap file is invalid (`EX_USAGE` in sysexits.h).
 const EXIT_USAGE: u8 = 64;
@@ -68,7 +69,8 @@ pub fn main() -> ExitCode {
     umask(umask(private) | private);
 
     let outcome = match matches.subcommand() {
-        Some(("server", flags)) => serve(flags),
+        Some(("server", flags)) => run_server(flags),
+        Some(("standalone", flags)) => run_standalone(flags),
         Some(("dev", flags)) => run_dev(flags),
         Some(("config", flags)) => show_config(flags),
         _ => show_version(),
@@ -103,6 +105,15 @@ fn command() -> Command {
     );
     let server = server.after_help(EXIT_CODES);
 
+    let standalone = Command::new("standalone")
+        .about("Run a single durable node, with the password in FLIN_PASSWORD")
+        .args(settings::flags())
+        .mut_args(|flag| {
+            let is_rejected = standalone::MEMBER_SETTINGS.contains(&flag.get_id().as_str());
+            flag.hide(is_rejected)
+        })
+        .after_help(EXIT_CODES);
+
     let dev = DevOptions::augment_args(Command::new("dev"))
         .about("Run a whole cluster on this machine, without authentication");
 
@@ -121,7 +132,7 @@ fn command() -> Command {
         .version(env!("CARGO_PKG_VERSION"))
         .subcommand_required(true)
         .arg_required_else_help(true)
-        .subcommands([server, dev, config])
+        .subcommands([server, standalone, dev, config])
         .subcommand(Command::new("version").about("Print the version"))
 }
 
@@ -142,6 +153,16 @@ impl Failure {
 impl From<SettingsError> for Failure {
     fn from(error: SettingsError) -> Self {
         Failure::new(EXIT_USAGE, &error)
+    }
+}
+
+impl From<StandaloneError> for Failure {
+    fn from(error: StandaloneError) -> Self {
+        let code = match error {
+            StandaloneError::InUse(_) | StandaloneError::Directory { .. } => EXIT_DATA,
+            _ => EXIT_USAGE,
+        };
+        Failure::new(code, &error)
     }
 }
 
@@ -203,20 +224,29 @@ fn gather_settings(flags: &ArgMatches) -> Result<Given, SettingsError> {
     Given::gather(flags, std::env::vars_os().map(|(name, value)| (text(name), text(value))))
 }
 
-fn serve(flags: &ArgMatches) -> Result<(), Failure> {
+fn run_server(flags: &ArgMatches) -> Result<(), Failure> {
     if flags.get_flag(END_WITH_PARENT) {
         let signal = rustix::process::Signal::TERM;
         rustix::process::set_parent_process_death_signal(Some(signal)).map_err(io::Error::from)?;
     }
 
-    let mut settings = Settings::load(&gather_settings(flags)?)?;
+    serve(Settings::load(&gather_settings(flags)?)?, flags.get_flag(LISTEN_WHEN_READY))
+}
+
+fn run_standalone(flags: &ArgMatches) -> Result<(), Failure> {
+    let password = std::env::var_os("FLIN_PASSWORD");
+    let password = password.map(|password| password.to_string_lossy().into_owned());
+    let (settings, _lock) = standalone::prepare(gather_settings(flags)?, password)?;
+    serve(settings, true)
+}
+
+fn serve(mut settings: Settings, listens_when_ready: bool) -> Result<(), Failure> {
     init_tracing(&settings);
     server::fit_open_files(&mut settings);
     panics::install()?;
 
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
     let mut signals = runtime.block_on(async { Signals::listen() })?;
-    let listens_when_ready = flags.get_flag(LISTEN_WHEN_READY);
     let ended = runtime.block_on(server::run(settings, listens_when_ready, &mut signals));
     runtime.shutdown_timeout(RUNTIME_SHUTDOWN_TIMEOUT);
 

@@ -22,3 +22,4 @@ pub(crate) mod procfs;
 pub(crate) mod self_repair;
 pub(crate) mod server;
 pub mod settings;
+mod standalone;

@@ -45,7 +45,7 @@ spec:
     - from:
         - podSelector:
             matchLabels: {app.kubernetes.io/name: flin, app.kubernetes.io/component: backup}
-      ports: [{port: 6381}]
+      ports: [{port: 6380}, {port: 6381}]
     - from:
         - namespaceSelector:
             matchLabels: {kubernetes.io/metadata.name: {{ quote $.Release.Namespace }}}

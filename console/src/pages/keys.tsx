@@ -5,16 +5,26 @@ import { DialogButton, Field, type Values, withValues } from "../components/form
 import { Badge, Heading } from "../components/layout";
 import { PagedTable } from "../components/table";
 import { Name } from "../components/text";
-import { bytes, duration } from "../format";
+import { bytes, count, duration } from "../format";
 import { usePolled } from "../polling";
 import { go, href, hrefOf, type Route } from "../route";
 
 type Row = { name: string; type: string; ttlMs: number | null; bytes: number };
+type Size = { keys: number; bytes: number };
+/** The sizes under a prefix. They are lower bounds unless the scan was complete. */
+type Usage = Size & { folders: (Size & { name: string })[]; isComplete: boolean };
 
 export function KeysPage({ route }: { route: Route }) {
   const database = route.number("database");
   const [prefix, delimiter] = [route.get("prefix") ?? "", route.get("delimiter") ?? ":"];
   const page = usePolled<Page<Row>>("keys", { database, prefix, delimiter, from: route.get("from") });
+  const usage = usePolled<Usage>("keys/usage", { database, prefix, delimiter });
+  const atLeast = usage.data?.isComplete ? "" : "≥ ";
+  const sizes = new Map(usage.data?.folders.map((folder) => [folder.name, folder]));
+  const folderSize = (row: Row, format: (size: Size) => string) => {
+    const size = sizes.get(row.name);
+    return row.type === "folder" && size !== undefined && atLeast + format(size);
+  };
   const folders = delimiter ? prefix.split(delimiter).slice(0, -1) : [];
   const parent = folders.map((folder) => folder + delimiter).join("");
   const below = (prefix: string) => route.with({ prefix, from: null });
@@ -26,6 +36,7 @@ export function KeysPage({ route }: { route: Route }) {
   const show = (values: Values) => {
     go(href("keys", values));
     page.reload();
+    usage.reload();
   };
   return (
     <>
@@ -65,10 +76,22 @@ export function KeysPage({ route }: { route: Route }) {
         columns={[
           ["Name", link, "wide"],
           ["Type", (row) => (row.type === "folder" ? "folder" : <Badge>{row.type}</Badge>)],
-          ["Size", (row) => row.type !== "folder" && bytes(row.bytes), "number"],
+          ["Keys", (row) => folderSize(row, (size) => count(size.keys)), "number"],
+          [
+            "Size",
+            (row) =>
+              row.type === "folder" ? folderSize(row, (size) => bytes(size.bytes)) : bytes(row.bytes),
+            "number",
+          ],
           ["Expires in", (row) => row.ttlMs !== null && duration(row.ttlMs), "number"],
         ]}
       />
+      {usage.data && usage.data.keys > 0 && (
+        <p>
+          Keys: {atLeast + count(usage.data.keys)}. Size: {atLeast + bytes(usage.data.bytes)}.
+          {!usage.data.isComplete && " Only some of the keys were measured: flin du measures all of them."}
+        </p>
+      )}
     </>
   );
 }

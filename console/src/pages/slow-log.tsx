@@ -17,6 +17,7 @@ type SlowLog = Gaps & {
     words: string[];
     address: string;
     clientName: string;
+    user: string;
   }[];
   hotKeys: (Target & { requests: number })[];
 };
@@ -27,7 +28,7 @@ export function SlowLogPage() {
     <>
       <Heading
         title="Slow log"
-        detail="Requests of Redis clients that took longer than slowlog_threshold_ms."
+        detail="Requests of Redis clients that ran for longer than the threshold, without their time spent waiting."
       >
         <Button label="Refresh" onClick={log.reload} />
       </Heading>
@@ -53,6 +54,7 @@ export function SlowLogPage() {
                 ["Time", (row) => dateTime(row.timeMs)],
                 ["Took", (row) => latency(row.durationUs), "number"],
                 ["Request", (row) => <Name text={row.words.join(" ")} />, "wide"],
+                ["User", (row) => <Name text={row.user} />],
                 ["Client", (row) => <Name text={`${row.clientName} ${row.address}`} />, "wide"],
                 ["Node", (row) => row.node],
               ]}

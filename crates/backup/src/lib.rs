@@ -44,7 +44,7 @@ pub use format::payload::{Position, User};
 pub use grpc::GrpcCluster;
 pub use progress::{Counts, Progress};
 pub use repository::Repository;
-pub use restore::{Restored, RestoredUsers};
+pub use restore::{Extract, HistoryEntry, KeyChange, Restored, RestoredUsers, WantedKeys};
 pub use retention::Retention;
 pub use standby::{
     Arbiter, Follower, Moment, Round, Switchover, cancel_reservation, check_successor,

@@ -61,6 +61,8 @@ pub(crate) struct LogSpan {
     pub known: Vec<Position>,
     /// The chunks to read. They may start with entries from before the span.
     pub chunks: Vec<ChunkName>,
+    /// If set, the entries of all other partitions are skipped.
+    pub only: Option<PartitionId>,
 }
 
 impl LogSpan {
@@ -172,7 +174,7 @@ impl<'a> Objects<'a> {
         let mut chunks = self.chunks()?;
         let reaching = checkpoints(&chunks).into_iter().find(|(_, until_ms)| *until_ms >= time_ms);
         chunks.truncate(reaching.ok_or_else(|| self.incomplete())?.0 + 1);
-        Ok(LogSpan { after: manifest.snapshot_indexes(), known: Vec::new(), chunks })
+        Ok(LogSpan { after: manifest.snapshot_indexes(), known: Vec::new(), chunks, only: None })
     }
 
     /// Reads `span`, calling `take` exactly once for each entry and `visit` for each checkpoint.
@@ -201,7 +203,10 @@ impl<'a> Objects<'a> {
                     let known = reached.checked_sub(run.after).unwrap_or(u64::MAX);
                     for command in run.commands.into_iter().skip(known as usize) {
                         *reached += 1;
-                        take(PartitionId(run.partition as u16), *reached, command)?;
+                        let partition = PartitionId(run.partition as u16);
+                        if span.only.is_none_or(|only| only == partition) {
+                            take(partition, *reached, command)?;
+                        }
                     }
                 }
             }

@@ -34,6 +34,7 @@ mod lookups;
 pub mod redis;
 pub mod reply;
 pub mod shards;
+mod standalone;
 
 pub use call::Call;
 pub use command::arguments::{self, Args};
@@ -44,3 +45,4 @@ pub use command::tx::{Effect, HandlerStop, Result, RunReport, Tx};
 pub use command::{Command, CommandCategory, Flag, Keys, Scope};
 pub use exec::{Exec, Step};
 pub use lookups::Lookups;
+pub use standalone::Standalone;

@@ -16,6 +16,21 @@ pub fn matches_all_under(pattern: &[u8], prefix: &[u8]) -> bool {
     match_end(pattern, prefix) == Some(End::Star)
 }
 
+/// Returns the bytes that every match of `pattern` starts with.
+pub(crate) fn literal_prefix(pattern: &[u8]) -> Vec<u8> {
+    let mut prefix = Vec::new();
+    let mut rest = pattern;
+    loop {
+        match rest {
+            [] | [b'*' | b'?' | b'[', ..] | [b'\\'] => return prefix,
+            [b'\\', byte, after @ ..] | [byte, after @ ..] => {
+                prefix.push(*byte);
+                rest = after;
+            }
+        }
+    }
+}
+
 /// The last item of a pattern.
 #[derive(PartialEq, Eq)]
 enum End {

@@ -37,7 +37,7 @@ pub fn slots_of(partition: PartitionId, partitions: u16) -> Range<u16> {
 }
 
 /// Returns the text inside the first pair of braces, unless it is empty.
-pub(crate) fn hash_tag(key: &[u8]) -> Option<&[u8]> {
+pub fn hash_tag(key: &[u8]) -> Option<&[u8]> {
     let tail = &key[key.iter().position(|byte| *byte == b'{')? + 1..];
     let close = tail.iter().position(|byte| *byte == b'}')?;
     (close > 0).then(|| &tail[..close])

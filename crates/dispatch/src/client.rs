@@ -3,8 +3,9 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use flin_commands::Command;
 use flin_commands::acl::User;
+use flin_commands::{Call, Command, Exec};
+use flin_data::database::Database;
 use flin_resp::Value;
 use futures::future::BoxFuture;
 
@@ -19,6 +20,27 @@ pub trait Client: Sync {
 
     /// Returns whether the client has closed its side of the connection.
     fn has_left(&self) -> bool;
+
+    /// Returns the generation of this node's shard in which a cluster client has connected, or has
+    /// last asked for the topology.
+    fn known_shard_generation(&self) -> Option<u64> {
+        None
+    }
+}
+
+/// A request that has been executed.
+#[derive(Clone, Copy)]
+pub enum Executed<'a> {
+    /// A single command with its database and its arguments, which start with its name.
+    Command(&'static Command, Database, &'a [Bytes]),
+    /// The commands between `MULTI` and `EXEC`.
+    Exec(&'a Exec),
+}
+
+impl<'a> From<&'a Call> for Executed<'a> {
+    fn from(call: &'a Call) -> Self {
+        Executed::Command(call.command, call.database, &call.arguments)
+    }
 }
 
 /// A client's authenticated user. The node has already authorized the client's requests. This trait
@@ -35,6 +57,10 @@ pub trait Caller: Send + Sync {
     /// # Errors
     /// Returns a description of the missing permission.
     fn authorize_call(&self, command: &Command, request: &[Bytes]) -> Result<(), String>;
+
+    /// Records that `request` has run for `duration_us`, on this node or on its leader. The time
+    /// does not include waiting for other requests, for data or for the commit.
+    fn observe(&self, _request: Executed<'_>, _duration_us: u32) {}
 
     /// Returns the node's reply to `INFO`, `PUBSUB`, `OBJECT IDLETIME` or `FUNCTION` with the
     /// arguments `rest`. Returns `None` if the client is not connected to a RESP port.

@@ -34,7 +34,7 @@ use flin_commands::{Lookups, Messages};
 use flin_groups::clock::Clock;
 use flin_groups::routing::router::Router;
 
-pub use client::{Caller, Client};
+pub use client::{Caller, Client, Executed};
 pub use procedure::statistics::info_without_key_counts;
 
 use crate::client_memory::ClientMemory;
@@ -81,7 +81,6 @@ pub struct Services {
     scripting: Arc<Scripting>,
     shard_counts: ShardCounts,
     tickets: Tickets,
-    incarnation: u64,
     usage: KeyUsage,
     routed_requests: AtomicU64,
 }
@@ -113,7 +112,6 @@ impl Services {
             scripting: Arc::new(Scripting::new(script_clocks)),
             shard_counts: ShardCounts::default(),
             tickets: Tickets::new(incarnation),
-            incarnation,
             routed_requests: AtomicU64::new(0),
         })
     }

@@ -17,7 +17,8 @@ use flin_storage::mutex::lock;
 
 /// The slots of this process.
 pub(crate) struct Tickets {
-    incarnation: u64,
+    /// A random number that distinguishes this process from all others.
+    pub(crate) incarnation: u64,
     next_slot: AtomicU32,
     next_sequence: AtomicU64,
     partitions: Vec<Mutex<PartitionSlots>>,

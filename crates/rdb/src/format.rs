@@ -27,6 +27,8 @@ pub const JSON_TYPE: &str = "ReJSON-RL";
 pub(crate) mod module {
     /// The id of version 3 of [`JSON_TYPE`](super::JSON_TYPE), whose only value is the text.
     pub(crate) const JSON_ID: u64 = 0x45e2_5238_df91_2c03;
+    /// The id of version 4, whose only value is the document in CBOR. Redis 8.8 writes it.
+    pub(crate) const JSON_CBOR_ID: u64 = JSON_ID + 1;
 
     pub(crate) const END: u64 = 0;
     pub(crate) const SIGNED: u64 = 1;

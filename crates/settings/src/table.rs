@@ -212,8 +212,8 @@ settings! {
     log_level: String = Some("info"), Kind::LogFilter, in_spec;
     /// The format of the log, which is written to standard error.
     log_format: String = Some("text"), Kind::OneOf(&["text", "json"]);
-    /// Requests that take at least this many milliseconds are listed by `SLOWLOG GET`.
-    slowlog_threshold_ms: u64 = Some("50"), Kind::Number { min: 0, max: 3_600_000 }, in_spec;
+    /// Requests that run for at least this many milliseconds are listed by `SLOWLOG GET`.
+    slowlog_threshold_ms: u64 = Some("10"), Kind::Number { min: 0, max: 3_600_000 }, in_spec;
 
     /// Whether `HELLO` reports the server name as `redis` instead of `flin`. redis-py requires this
     /// for client-side caching.

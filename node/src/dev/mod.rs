@@ -43,13 +43,8 @@ pub struct DevOptions {
     #[arg(long, value_name = "PATH", default_value = "./flin-data")]
     pub data: PathBuf,
     /// The RESP port of the first node. That node also uses the next four ports, and each further
-    /// node's ports start ten higher
-    #[arg(
-        long,
-        value_name = "PORT",
-        default_value_t = 6380,
-        value_parser = clap::value_parser!(u16).range(1..)
-    )]
+    /// node's ports start ten higher. With 0, a new cluster chooses free ports and prints them
+    #[arg(long, value_name = "PORT", default_value_t = 6380)]
     pub base_port: u16,
     /// The number of partitions for a new cluster
     #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u16).range(1..=1024))]
@@ -119,7 +114,10 @@ impl DevError {
 ///
 /// # Errors
 /// Returns a [`DevError`] on failure. No node is left running.
-pub async fn run(options: DevOptions) -> Result<(), DevError> {
+pub async fn run(mut options: DevOptions) -> Result<(), DevError> {
+    if options.base_port == 0 {
+        options.base_port = plan::choose_base_port(&options)?;
+    }
     plan::check_ports(&options)?;
     let program = std::env::current_exe().map_err(DevError::io("find this program"))?;
 

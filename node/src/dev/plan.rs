@@ -3,7 +3,7 @@
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind};
-use std::net::Ipv4Addr;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -18,14 +18,15 @@ use tokio::net::TcpSocket;
 
 use super::{DevError, DevOptions, PORTS_PER_NODE};
 use crate::api::listener::PortKind;
-use crate::bootstrap::{self, Phase};
+use crate::bootstrap::{self, PARTITIONS_DEFAULT, Phase};
 use crate::procfs::host_memory_bytes;
 
 /// The name of the bootstrap file, which is stored next to the nodes' directories.
 const BOOTSTRAP_FILE: &str = "cluster.json";
 
-/// The number of partitions in a new cluster if `--partitions` is not given.
-const PARTITIONS_DEFAULT: u16 = 64;
+/// The ports from which `--base-port 0` chooses. They are below the ports that Linux gives to
+/// outgoing connections.
+const FREE_PORTS: RangeInclusive<u16> = 10_000..=32_000;
 
 /// The bounds on each node's memory. Within these bounds, the nodes share 25% of the host's memory
 /// equally.
@@ -91,6 +92,28 @@ fn nodes(options: &DevOptions) -> Result<Vec<NodePlan>, DevError> {
     Ok((0..nodes).map(|index| NodePlan::at(index, base_port)).collect())
 }
 
+/// Returns the base port of the cluster in the data directory or, for a new cluster, a random one
+/// whose ports are all free.
+pub(super) fn choose_base_port(options: &DevOptions) -> Result<u16, DevError> {
+    let path = options.data.join(BOOTSTRAP_FILE);
+    if path.exists() {
+        let (genesis, _) = bootstrap::read_genesis(&path)?;
+        let peer = genesis.members[0].peer_address.parse::<SocketAddr>().ok();
+        let base_port = peer.and_then(|peer| peer.port().checked_sub(PortKind::Peer as u16));
+        return base_port
+            .ok_or(DevError::OtherCluster { path, found: describe_with_ports(&genesis) });
+    }
+
+    let mut candidate = options.clone();
+    for _ in 0..100 {
+        candidate.base_port = rand::random_range(FREE_PORTS) / PORTS_PER_NODE * PORTS_PER_NODE;
+        if check_ports(&candidate).is_ok() {
+            break;
+        }
+    }
+    Ok(candidate.base_port)
+}
+
 /// Checks that no process is listening on a port that a node needs.
 ///
 /// # Errors
@@ -133,7 +156,7 @@ impl Plan {
             (found, phase)
         } else {
             let partitions = options.partitions.unwrap_or(PARTITIONS_DEFAULT);
-            (genesis(new_cluster_id()?, partitions, &nodes), Phase::Forming)
+            (genesis(bootstrap::new_cluster_id(), partitions, &nodes), Phase::Forming)
         };
 
         let server_flags = options.server_flags.clone();
@@ -269,13 +292,4 @@ fn describe(genesis: &Genesis) -> String {
 fn describe_with_ports(genesis: &Genesis) -> String {
     let first = genesis.members.first().map_or("nobody", |member| &member.client_address);
     format!("{}, the first one serving clients at {first}", describe(genesis))
-}
-
-fn new_cluster_id() -> Result<ClusterId, DevError> {
-    let mut bytes = [0; 16];
-    getrandom::fill(&mut bytes).map_err(|error| {
-        DevError::io("generate a random cluster id")(std::io::Error::other(error.to_string()))
-    })?;
-    // Avoid zero, which means "no cluster".
-    Ok(ClusterId(u128::from_be_bytes(bytes).max(1)))
 }

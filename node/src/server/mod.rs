@@ -238,7 +238,7 @@ impl Node {
             stop.clone(),
         );
 
-        metrics.resp.slow_log.set_threshold_ms(settings.slowlog_threshold_ms);
+        metrics.resp.slow_log.set_threshold_us(settings.slowlog_threshold_ms.cast_signed() * 1_000);
         groups.set_event_sink(peers.broker.clone());
 
         let snapshots =

@@ -20,7 +20,7 @@ use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 use tonic::service::InterceptorLayer;
 use tonic::transport::Server;
-use tracing::error;
+use tracing::{error, info};
 
 use super::{Node, NodeContext, ServerError};
 use crate::api::auth::{self, UserStore};
@@ -29,7 +29,7 @@ use crate::api::grpc::{self, GrpcOptions};
 use crate::api::http;
 use crate::api::listener::{CONNECTIONS_MAX, Listener, PortKind};
 use crate::api::resp::{self, RespOptions};
-use crate::metrics;
+use crate::bootstrap::Phase;
 use crate::peer::administration::AdminHandler;
 use crate::peer::backup::{BackupService, LocalReplicas, report_standby_progress};
 use crate::peer::transport::inbox::Inbox;
@@ -40,6 +40,7 @@ use crate::peer::transport::{
     CONNECTION_WINDOW_BYTES, KEEP_ALIVE_INTERVAL, KEEP_ALIVE_TIMEOUT, MESSAGE_BYTES_MAX,
     STREAM_WINDOW_BYTES,
 };
+use crate::{metrics, standalone};
 
 /// The maximum number of pending connections, which the kernel may cap further. It is large because
 /// all clients of a failed node reconnect at the same time, and a client that overflows the backlog
@@ -94,10 +95,12 @@ impl Ports {
 
             let is_ready =
                 |closed: &mut RespPorts| closed.context.readiness.check_serving().is_ok();
-            if let Some(closed) = self.closed.take_if(is_ready)
-                && let Err(error) = closed.open(&mut self.servers)
-            {
-                return error;
+            if let Some(closed) = self.closed.take_if(is_ready) {
+                if let Err(error) = closed.open(&mut self.servers) {
+                    return error;
+                }
+                // Tools that start Redis in a container wait for exactly these words.
+                info!("Ready to accept connections");
             }
         };
         ServerError::Port(ended.unwrap_or("panicked"))
@@ -193,6 +196,10 @@ pub(super) fn open(node: &Node, console_slot: ConsoleSlot) -> Result<Ports, Serv
         health: node.readiness.clone(),
         key_families: settings.key_families.clone(),
     });
+    if settings.is_standalone && node.bootstrap.phase == Phase::Forming {
+        node.spawn(standalone::form(admin_handler.clone(), settings.bootstrap_file.clone()));
+    }
+
     let console = start_console(node, admin_handler.clone(), services.clone());
     console_slot.get_or_init(|| console.clone());
 

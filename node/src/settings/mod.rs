@@ -34,6 +34,8 @@ pub(crate) struct Settings {
     pub secrets: Secrets,
     /// The contents of `tls_dir`, and the public certificate.
     pub tls: NodeTls,
+    /// Whether the node is a [standalone](crate::standalone) one.
+    pub is_standalone: bool,
 }
 
 /// Exposes each setting as a field of the effective settings.
@@ -115,7 +117,7 @@ impl Settings {
             Some(public) => tls.with_public(public).map_err(SettingsError::PublicCertificate)?,
             None => tls,
         };
-        Ok(Settings { values, secrets, tls })
+        Ok(Settings { values, secrets, tls, is_standalone: false })
     }
 }
 

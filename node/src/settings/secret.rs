@@ -60,6 +60,13 @@ impl Secret {
         secret
     }
 
+    /// Wraps a secret that a user has chosen, or returns `None` if it is not allowed.
+    pub(crate) fn parse(text: String) -> Option<Self> {
+        let is_valid =
+            text.len() <= SECRET_BYTES_MAX && text.bytes().all(|byte| byte.is_ascii_graphic());
+        is_valid.then(|| Secret::new(text))
+    }
+
     /// Reads a secret from a file, trimming leading and trailing whitespace.
     ///
     /// # Errors

@@ -101,13 +101,18 @@ impl Given {
         self.add(setting.key, Source::Flag, value.to_owned());
     }
 
+    /// Replaces the default of a setting.
+    pub(crate) fn set_default(&mut self, key: &'static str, value: &str) {
+        self.add(key, Source::Default, value.to_owned());
+    }
+
     /// Returns the source of the value for `key`.
-    pub(super) fn source(&self, key: &str) -> Source {
+    pub(crate) fn source(&self, key: &str) -> Source {
         self.texts.get(key).map_or(Source::Default, |(source, _)| *source)
     }
 
     /// Returns the values of all settings, each validated individually.
-    pub(super) fn values(&self) -> Result<flin_settings::Settings, SettingsError> {
+    pub(crate) fn values(&self) -> Result<flin_settings::Settings, SettingsError> {
         flin_settings::Settings::from_values(|setting| self.value(setting))
     }
 

@@ -7,7 +7,7 @@ use crate::connection::Connection;
 use crate::failure::{EXIT_CODES, Result};
 use crate::input::Source;
 use crate::output::Format;
-use crate::{cluster, group, kv, queue, topic, user};
+use crate::{cluster, group, kv, queue, slow_log, topic, usage, user};
 
 /// A command that needs a connection.
 #[derive(Debug, Subcommand)]
@@ -30,6 +30,13 @@ pub(crate) enum Command {
     /// Create users, and change their permissions and passwords
     #[command(subcommand, after_help = EXIT_CODES)]
     User(user::Task),
+    /// List the most recent slow requests of all nodes
+    Slowlog(slow_log::Options),
+    /// Show the number and the size of the keys by database and prefix
+    ///
+    /// The command reads every key that starts with the prefix. Sizes are those of names and
+    /// values, before compression and replication.
+    Du(usage::Options),
 }
 
 impl Command {
@@ -44,6 +51,8 @@ impl Command {
             Command::Queue(task) => queue::run(connection, output, task).await,
             Command::Topic(task) => topic::run(connection, output, task).await,
             Command::User(task) => user::run(connection, output, task).await,
+            Command::Slowlog(options) => slow_log::run(connection, output, options).await,
+            Command::Du(options) => usage::run(connection, output, options).await,
             Command::Group(task) => group::run(connection, output, task).await,
         };
         let Err(failure) = result else { return Ok(()) };
@@ -64,6 +73,8 @@ impl Command {
                 | queue::Task::Peek(_),
             )
             | Command::User(user::Task::List)
+            | Command::Slowlog(_)
+            | Command::Du(_)
             | Command::Topic(topic::Task::Show { .. })
             | Command::Group(group::Task::List { .. } | group::Task::Show(_)) => true,
             _ => false,

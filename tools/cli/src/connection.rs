@@ -184,9 +184,12 @@ impl Connection {
 
     /// Returns the `count` queues and consumer groups that most need attention.
     pub(crate) async fn backlog(&self, count: u32) -> Result<Backlog> {
-        let mut catalog =
-            CatalogClient::new(self.channel()).max_decoding_message_size(RESPONSE_BYTES_MAX);
-        self.answer(catalog.get_backlog(GetBacklogRequest { count }).await)
+        self.answer(self.catalog().get_backlog(GetBacklogRequest { count }).await)
+    }
+
+    /// Returns a client for the catalog service.
+    pub(crate) fn catalog(&self) -> CatalogClient<AuthenticatedChannel> {
+        CatalogClient::new(self.channel()).max_decoding_message_size(RESPONSE_BYTES_MAX)
     }
 
     /// Returns the channel, which can be used to create clients for other services.

@@ -44,6 +44,21 @@ impl TryFrom<Written> for Data {
     }
 }
 
+impl Data {
+    /// Decodes a name from the catalog service, which encodes each byte that is not valid UTF-8 as
+    /// the character U+F700 plus that byte.
+    pub(crate) fn from_catalog(name: &str) -> Data {
+        let mut bytes = Vec::with_capacity(name.len());
+        for character in name.chars() {
+            match character {
+                '\u{F780}'..='\u{F7FF}' => bytes.push(character as u8),
+                _ => bytes.extend(character.encode_utf8(&mut [0; 4]).bytes()),
+            }
+        }
+        Data(bytes.into())
+    }
+}
+
 impl From<OsString> for Data {
     fn from(argument: OsString) -> Data {
         Data(argument.into_vec().into())

@@ -18,7 +18,7 @@ Exit codes:
   10  the cluster is not healthy (status)
   11  the cluster rejected the request
   12  bench --verify read wrong values
-  13  import or export left something out
+  13  an import, export or restore of keys left something out
   14  source and target differ after an import or export
   65  a backup is missing, damaged or has a different key, or its target is not empty";
 
@@ -303,12 +303,12 @@ impl Failure {
 fn migration_exit_code(error: &flin_migrate::Error) -> u8 {
     use flin_migrate::Error::*;
     match error {
-        Unavailable { .. } | Incomplete { .. } | Ledger(_) | Resharding | Diverged(_) | Aborted => {
-            1
-        }
+        Unavailable { .. } | Incomplete { .. } | Resharding | Diverged(_) | Aborted => 1,
+        Ledger(_) | Archive(_) => 1,
         File(_) | Rdb(_) | TrailingData | AppendOnlyDirectory => 2,
-        ClusterTarget(_) | Sentinel { .. } | SameServer => 2,
-        Refused { .. } | NotEmpty(_) | OtherLibrary { .. } | NoReplication(_) => 11,
+        ClusterTarget(_) | Sentinel { .. } | SameServer | Selection(_) => 2,
+        Refused { .. } | NoReplication(_) => 11,
+        NotEmpty(_) | SelectionNotEmpty { .. } | OtherLibrary { .. } => 11,
         Different(_) | SourceWritten | ChangedDuringExport => 14,
     }
 }

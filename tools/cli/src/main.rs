@@ -27,10 +27,13 @@ mod port;
 mod progress;
 mod queue;
 mod redis_url;
+mod selection;
 mod shell;
+mod slow_log;
 mod top;
 mod topic;
 mod units;
+mod usage;
 mod user;
 mod watch;
 

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use clap::{Args, ValueEnum};
 use flin_migrate::{
-    self as migrate, Endpoint, FileTarget, Flavor, Method, Monitor, Progress, Stage,
+    self as migrate, Endpoint, FileTarget, Flavor, Method, Monitor, Progress, Selection, Stage,
 };
 use flin_tls::{Connector, Identity};
 use serde::Serialize;
@@ -17,6 +17,7 @@ use crate::failure::{Failure, Result};
 use crate::output::{Format, Printable, key_value_table, print};
 use crate::progress::ProgressLine;
 use crate::redis_url::RedisUrl;
+use crate::selection::SelectionOptions;
 use crate::units::{bytes, pluralize, seconds};
 
 const REDIS_PORT: u16 = 6379;
@@ -78,7 +79,10 @@ struct Options {
     /// The password can also be set in FLIN_REDIS_PASSWORD
     #[arg(value_name = "FILE_OR_URL")]
     location: String,
-    /// Allow a target that already contains data, and overwrite items that have the same name
+    #[command(flatten)]
+    keys: SelectionOptions,
+    /// Allow a target that already contains selected keys, and overwrite items that have the same
+    /// name
     #[arg(long)]
     replace: bool,
     /// Skip the final comparison of source and target, which reads both of them again
@@ -101,7 +105,7 @@ struct Options {
 pub(crate) fn import(flin: &Target, format: Format, import: Import) -> Result<()> {
     let Import { options, follow, scan } = import;
     let source = options.redis()?;
-    let target = options.target(options.flin(flin)?);
+    let target = options.target(options.flin(flin)?, options.keys.selection()?);
     let method = match (follow, scan) {
         (true, _) => Method::Follow,
         (_, true) => Method::Scan,
@@ -133,6 +137,8 @@ fn lacks_scheme(location: &str) -> bool {
 
 pub(crate) fn export(flin: &Target, format: Format, export: Export) -> Result<()> {
     let Export { options, server } = export;
+    let selection = options.keys.selection()?;
+    selection.require_flin_source()?;
     let source = options.flin(flin)?;
     let target = options.redis()?;
     if target.is_some() && server.is_some() {
@@ -140,28 +146,43 @@ pub(crate) fn export(flin: &Target, format: Format, export: Export) -> Result<()
     }
 
     run(format, move |monitor| match target {
-        Some(redis) => migrate::copy_server(&source, &options.target(redis), Method::Scan, monitor),
+        Some(redis) => {
+            let target = options.target(redis, selection);
+            migrate::copy_server(&source, &target, Method::Scan, monitor)
+        }
         None => {
             let file = FileTarget {
                 path: options.location.into(),
                 flavor: server.map(Flavor::from).unwrap_or_default(),
                 replace: options.replace,
                 compare: !options.no_compare,
+                selection,
             };
             migrate::export_file(&source, &file, monitor)
         }
     })
 }
 
+/// Returns the endpoint of Flin's RESP port, which is at `resp_address` if that is given.
+pub(crate) fn flin_endpoint(flin: &Target, resp_address: Option<&String>) -> Result<Endpoint> {
+    Ok(Endpoint {
+        address: resp_address.cloned().map_or_else(|| flin.resp_address(), Ok)?,
+        user: flin.user().map(|user| user.to_owned().into()),
+        password: flin.password()?.map(Into::into),
+        connector: flin.connector()?,
+        reconnect_delay: Duration::ZERO,
+        selection: Selection::default(),
+    })
+}
+
+/// Prepares `endpoint` for receiving the keys of `selection`.
+pub(crate) fn as_target(endpoint: Endpoint, selection: Selection) -> Endpoint {
+    Endpoint { reconnect_delay: RECONNECT_DELAY, selection, ..endpoint }
+}
+
 impl Options {
     fn flin(&self, flin: &Target) -> Result<Endpoint> {
-        Ok(Endpoint {
-            address: self.resp_address.clone().map_or_else(|| flin.resp_address(), Ok)?,
-            user: flin.user().map(|user| user.to_owned().into()),
-            password: flin.password()?.map(Into::into),
-            connector: flin.connector()?,
-            reconnect_delay: Duration::ZERO,
-        })
+        flin_endpoint(flin, self.resp_address.as_ref())
     }
 
     /// Returns the Redis endpoint, or `None` if the location is a file.
@@ -169,7 +190,7 @@ impl Options {
         let location = &self.location;
         if location.contains("://") && location.matches('/').count() > 2 && !location.ends_with('/')
         {
-            let message = "all databases are copied: end the URL after the port";
+            let message = "end the URL after the port, and choose a database with --db FROM[:TO]";
             return Err(Failure::Invalid(message.to_owned()));
         }
         let Some(url) = RedisUrl::with_default_port(location, REDIS_PORT)? else {
@@ -183,6 +204,7 @@ impl Options {
             password: password.filter(|password| !password.is_empty()).map(Into::into),
             connector: self.redis_connector(url.has_tls)?,
             reconnect_delay: Duration::ZERO,
+            selection: Selection::default(),
         }))
     }
 
@@ -208,8 +230,8 @@ impl Options {
         Ok(connector.with_identity(identity))
     }
 
-    fn target(&self, endpoint: Endpoint) -> migrate::Target {
-        let endpoint = Endpoint { reconnect_delay: RECONNECT_DELAY, ..endpoint };
+    fn target(&self, endpoint: Endpoint, selection: Selection) -> migrate::Target {
+        let endpoint = as_target(endpoint, selection);
         migrate::Target { endpoint, replace: self.replace, compare: !self.no_compare }
     }
 }
@@ -237,7 +259,7 @@ fn run(
 
     let Progress { keys, bytes, libraries, writes, compared, omitted, .. } = monitor.progress();
     if keys + libraries + writes + omitted == 0 {
-        eprintln!("flin: the source is empty; if that is unexpected, check its name");
+        eprintln!("flin: nothing was copied; if that is unexpected, check the source and --db");
     }
     let seconds = start.elapsed().as_secs_f64();
     print(&Report { keys, bytes, libraries, writes, compared, omitted, seconds }, format)?;
@@ -254,7 +276,7 @@ async fn watch(monitor: &Monitor) -> Result<()> {
         let is_interrupted = tokio::time::timeout(pause, interrupts.recv()).await.is_ok();
         let progress = monitor.progress();
         match progress.stage {
-            _ if !is_interrupted => line.show(&describe(progress)),
+            _ if !is_interrupted => line.show(&describe(progress, monitor.last_written_key())),
             Stage::Following if !monitor.is_cutting_over() => monitor.cut_over(),
             Stage::Comparing => return Err(Failure::ComparisonInterrupted),
             _ => return Err(Failure::Interrupted),
@@ -262,7 +284,7 @@ async fn watch(monitor: &Monitor) -> Result<()> {
     }
 }
 
-fn describe(progress: Progress) -> String {
+fn describe(progress: Progress, last_written: Option<String>) -> String {
     let Progress { stage, keys, writes, lag_bytes, stale_keys, .. } = progress;
     let mut replayed = format!("{}, {} behind", pluralize(writes, "write"), bytes(lag_bytes));
     if stale_keys > 0 {
@@ -272,8 +294,10 @@ fn describe(progress: Progress) -> String {
         Stage::Preparing => "checking the source".to_owned(),
         Stage::Copying => format!("copying: {}, {}", pluralize(keys, "key"), bytes(progress.bytes)),
         Stage::Following => format!("following: {replayed}; stop the clients, then press Ctrl-C"),
-        Stage::Draining => format!("waiting until Redis receives no more writes: {replayed}"),
-        Stage::Finishing => "setting expiry times".to_owned(),
+        Stage::Draining => match last_written {
+            Some(key) => format!("waiting until writes stop, the last went to {key}: {replayed}"),
+            None => format!("waiting until writes stop: {replayed}"),
+        },
         Stage::Comparing => format!("comparing: {}", pluralize(progress.compared, "key")),
     }
 }

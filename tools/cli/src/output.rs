@@ -116,6 +116,13 @@ pub(crate) fn key_value_table(facts: &[(&str, String)]) -> String {
     facts.iter().map(|(name, fact)| format!("{name:width$}  {fact}\n")).collect()
 }
 
+/// Warns on standard error that a result is incomplete for each of these reasons.
+pub(crate) fn warn_of_gaps(gaps: &[String]) {
+    for gap in gaps {
+        eprintln!("flin: the result is incomplete. {gap}");
+    }
+}
+
 /// The placeholder for a missing value.
 pub(crate) const NONE: &str = "-";
 

@@ -2,6 +2,9 @@
 
 use std::io::Write;
 use std::process::{Command, Stdio};
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::thread::sleep;
+use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
@@ -25,6 +28,18 @@ pub(crate) struct Kubectl {
 impl Kubectl {
     pub(crate) fn output(&self, arguments: &[&str]) -> Result<String> {
         run(self.command().args(arguments), "")
+    }
+
+    /// Runs `kubectl` with this process's output, until it exits or `should_stop` is set.
+    pub(crate) fn show(&self, arguments: &[&str], should_stop: &AtomicBool) -> Result<()> {
+        let mut child = self.command().args(arguments).spawn().context("run kubectl")?;
+        while child.try_wait()?.is_none() {
+            if should_stop.load(Relaxed) {
+                child.kill()?;
+            }
+            sleep(Duration::from_millis(50));
+        }
+        Ok(())
     }
 
     /// Runs `kubectl get` with these arguments, and returns the listed objects.

@@ -3,9 +3,11 @@
 //! The plugin makes every request by running `kubectl`, so contexts and login plugins work as
 //! usual.
 
+mod archive;
 mod backup;
 mod bundle;
 mod cluster;
+mod job;
 mod json;
 mod kubectl;
 mod logs;
@@ -59,6 +61,10 @@ enum Command {
         #[arg(long)]
         schedule: Option<String>,
     },
+    /// List when a key was created, changed, deleted or expired, or show its value at some time
+    History(archive::History),
+    /// Copy some keys from the cluster's backups back into the cluster, while it is in use
+    Restore(archive::Restore),
     /// Restart the nodes, one at a time
     Restart {
         /// The FlinCluster
@@ -76,6 +82,7 @@ enum Command {
 
 fn main() -> ExitCode {
     match run(Arguments::parse()) {
+        Ok(text) if text.is_empty() => ExitCode::SUCCESS,
         Ok(text) => {
             // Ignore write errors, because a reader such as `head` may have closed the pipe.
             let _ = writeln!(std::io::stdout(), "{}", text.trim_end());
@@ -94,6 +101,12 @@ fn run(Arguments { kubectl, command }: Arguments) -> Result<String> {
         Command::Status { cluster } => Ok(status::tree(&find(cluster)?)),
         Command::Logs { cluster, since, all } => logs::merged(&find(cluster)?, &since, all),
         Command::Backup { cluster, schedule } => backup::start(&find(cluster)?, schedule),
+        Command::History(history) => {
+            history.run(&find(history.source.cluster.clone())?).map(|()| String::new())
+        }
+        Command::Restore(restore) => {
+            restore.run(&find(restore.source.cluster.clone())?).map(|()| String::new())
+        }
         Command::Restart { cluster } => find(Some(cluster))?.restart(),
         Command::Bundle { cluster, output } => bundle::write(&find(cluster)?, output),
     }

@@ -1,16 +1,18 @@
 //! A client that reconnects automatically and retries requests that are safe to retry.
 
+use std::ops::ControlFlow;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use flin_rdb::commands::{Request, reply};
-use flin_rdb::request;
+use flin_rdb::{Key, parse_number, request};
 use flin_resp::Value;
 
 use crate::connection::Connection;
 use crate::endpoint::Endpoint;
 use crate::error::{Error, Result};
+use crate::source::scan::now_ms;
 
 /// How long to keep retrying while a server is unavailable.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(120);
@@ -18,8 +20,10 @@ const BACKOFF_MIN: Duration = Duration::from_millis(20);
 pub(crate) const BACKOFF_MAX: Duration = Duration::from_secs(1);
 
 /// The number of databases in Flin, which is also the Redis default.
-const DATABASES: u64 = 16;
+pub(crate) const DATABASES: u64 = 16;
 pub(crate) const SCAN_COUNT: usize = 1_000;
+/// The maximum assumed clock skew between the nodes of one cluster.
+const CLOCK_SKEW_MS: u64 = 1_000;
 
 pub(crate) struct Client {
     pub(crate) endpoint: Endpoint,
@@ -106,6 +110,7 @@ impl Client {
             sleep(self.endpoint.reconnect_delay);
         }
 
+        let database = self.endpoint.selection.target_of(database);
         let (mut connection, selected) = match self.connection.take() {
             Some(open) => open,
             None => (self.open()?, 0),
@@ -190,20 +195,45 @@ impl Client {
         if self.is_cluster()? { Err(Error::ClusterTarget(address)) } else { Ok(self) }
     }
 
-    /// Returns the databases that contain keys.
+    /// Returns how far the clock of any of the server's nodes may be ahead of the local clock.
+    pub(crate) fn clock_lead_ms(&mut self) -> Result<u64> {
+        let time_ms = unix_ms(self.call(0, request!["TIME"])?).unwrap_or(0);
+        Ok(time_ms.saturating_sub(now_ms()) + CLOCK_SKEW_MS)
+    }
+
+    /// Fails if the server lacks a database that was selected by number.
+    pub(crate) fn require_databases(&mut self) -> Result {
+        let selection = self.endpoint.selection.clone();
+        for database in selection.named_databases() {
+            if let Value::Error(reason) = self.call(database, request!["PING"])?
+                && reason.starts_with("ERR")
+            {
+                let address = &self.endpoint.address;
+                let number = selection.target_of(database);
+                let message = format!("{address} has no database {number}: {reason}");
+                return Err(Error::Selection(message));
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the selected databases that contain keys.
     pub(crate) fn databases(&mut self) -> Result<Vec<u64>> {
         if !self.is_flin()? {
             let keyspace = self.text(request!["INFO", "keyspace"])?;
-            let databases: Vec<_> = info_databases(&keyspace).collect();
-            if !databases.is_empty() || keyspace.contains("# Keyspace") {
-                return Ok(databases);
+            let numbers: Vec<_> = info_databases(&keyspace).collect();
+            if !numbers.is_empty() || keyspace.contains("# Keyspace") {
+                let inverse = self.endpoint.selection.inverse();
+                let selected =
+                    numbers.into_iter().filter(|number| inverse.contains_database(*number));
+                return Ok(selected.map(|number| inverse.target_of(number)).collect());
             }
         }
 
         // Fall back to `DBSIZE`. Up to 0.5.0, Flin's `INFO` omits partitions that do not reply, and
         // some proxies have no keyspace section.
         let mut databases = Vec::new();
-        for database in 0..DATABASES {
+        for database in self.endpoint.selection.databases() {
             match self.call(database, request!["DBSIZE"])? {
                 Value::Integer(0) => {}
                 // Proxies have only one database.
@@ -215,32 +245,77 @@ impl Client {
         Ok(databases)
     }
 
-    /// Visits the keys in all databases, one page at a time.
-    pub(crate) fn scan(
-        &mut self,
-        visit: impl FnMut(&mut Self, u64, Vec<Bytes>) -> Result,
-    ) -> Result {
-        self.walk(|cursor| request!["SCAN", cursor, "COUNT", SCAN_COUNT], reply::scan_page, visit)
+    /// Returns one of the selected keys, or `None` if the server has none of them.
+    pub(crate) fn any_key(&mut self) -> Result<Option<Key>> {
+        let mut found = None;
+        self.scan_while(|_, database, mut names| {
+            found = names.pop().map(|name| Key { database, name, expiry_ms: None });
+            Ok(ControlFlow::Break(()))
+        })?;
+        Ok(found)
     }
 
-    /// Visits the pages of a cursor-based command in all databases. `parse` returns the next cursor
-    /// and the page.
+    /// Visits the selected keys, one page at a time.
+    pub(crate) fn scan(
+        &mut self,
+        mut visit: impl FnMut(&mut Self, u64, Vec<Bytes>) -> Result,
+    ) -> Result {
+        self.scan_while(|client, database, names| {
+            visit(client, database, names).map(ControlFlow::Continue)
+        })
+    }
+
+    /// Visits the non-empty pages of selected keys until `visit` breaks.
+    fn scan_while(
+        &mut self,
+        mut visit: impl FnMut(&mut Self, u64, Vec<Bytes>) -> Result<ControlFlow<()>>,
+    ) -> Result {
+        let selection = self.endpoint.selection.clone();
+        let request = |cursor| scan_request(cursor, selection.patterns());
+        self.walk(request, reply::scan_page, |client, database, mut names| {
+            names.retain(|name| selection.matches(name));
+            if names.is_empty() {
+                return Ok(ControlFlow::Continue(()));
+            }
+            visit(client, database, names)
+        })
+    }
+
+    /// Visits the pages of a cursor-based command in the selected databases, until `visit` breaks.
+    /// `parse` returns the next cursor and the page.
     pub(crate) fn walk<T>(
         &mut self,
         request: impl Fn(Bytes) -> Request,
         parse: impl Fn(Value) -> Option<(Bytes, T)>,
-        mut visit: impl FnMut(&mut Self, u64, T) -> Result,
+        mut visit: impl FnMut(&mut Self, u64, T) -> Result<ControlFlow<()>>,
     ) -> Result {
         for database in self.databases()? {
             let mut next = Some(Bytes::from("0"));
             while let Some(cursor) = next {
                 let (cursor, page) = self.query(database, request(cursor), &parse)?;
-                visit(self, database, page)?;
+                if visit(self, database, page)?.is_break() {
+                    return Ok(());
+                }
                 next = Some(cursor).filter(|cursor| cursor != "0");
             }
         }
         Ok(())
     }
+}
+
+/// Builds the `SCAN` for a page of keys. The server can only filter them by a single pattern.
+pub(crate) fn scan_request(cursor: Bytes, patterns: &[Bytes]) -> Request {
+    match patterns {
+        [pattern] => request!["SCAN", cursor, "COUNT", SCAN_COUNT, "MATCH", pattern],
+        _ => request!["SCAN", cursor, "COUNT", SCAN_COUNT],
+    }
+}
+
+/// Parses a `TIME` reply into milliseconds since the Unix epoch.
+fn unix_ms(reply: Value) -> Option<u64> {
+    let number = |part| parse_number::<u64>(&reply::string(part)?);
+    let [seconds, microseconds] = reply::tuple(reply)?;
+    Some(number(seconds)? * 1_000 + number(microseconds)? / 1_000)
 }
 
 /// Retries `attempt` with exponential backoff while the server is unavailable.
@@ -313,8 +388,14 @@ mod tests {
             }
         });
 
-        let connector = Connector::plain();
-        Endpoint { address, user: None, password: None, connector, reconnect_delay: Duration::ZERO }
+        Endpoint {
+            address,
+            user: None,
+            password: None,
+            connector: Connector::plain(),
+            reconnect_delay: Duration::ZERO,
+            selection: crate::Selection::default(),
+        }
     }
 
     #[test]

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use flin_tls::{Connector, Refusal};
 
 use crate::error::Error;
+use crate::selection::Selection;
 
 /// A server that speaks the Redis protocol.
 #[derive(Clone)]
@@ -22,6 +23,9 @@ pub struct Endpoint {
     /// How long the server may keep executing writes from a lost connection. Nothing is sent during
     /// this time, so that those writes cannot overwrite later ones.
     pub reconnect_delay: Duration,
+    /// The keys that belong to the migration, and the numbers that their databases have on this
+    /// server. The selection of a migration's target also applies to its source.
+    pub selection: Selection,
 }
 
 impl Endpoint {

@@ -62,6 +62,23 @@ pub enum Error {
          libraries with the same name"
     )]
     NotEmpty(String),
+    /// The target already contains some of the selected keys.
+    #[error(
+        "{address} already has {key}, so nothing was changed\nthe selected keys must not exist in \
+         the target: choose another database with --db FROM:TO, or add --replace"
+    )]
+    SelectionNotEmpty {
+        /// The server's address.
+        address: String,
+        /// One of the keys.
+        key: String,
+    },
+    /// The keys that were taken from a backup cannot be read.
+    #[error("cannot read the keys from the backup: {0}")]
+    Archive(String),
+    /// The selection is invalid, or matches no keys.
+    #[error("{0}")]
+    Selection(String),
     /// The target has a function library with the same name as one in the source, but with
     /// different code.
     #[error(

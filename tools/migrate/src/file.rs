@@ -1,18 +1,22 @@
 //! Imports and exports RDB files.
 
+use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::{self, BufReader, Read, Seek, SeekFrom, Write};
 use std::path::{Path, PathBuf};
 
-use flin_rdb::{Event, FileWriter, Flavor, Loss, read_file};
+use bytes::Bytes;
+use flin_data::read::matches;
+use flin_rdb::{Event, FileWriter, Flavor, Key, Loss, read_file};
 
-use crate::client::Client;
+use crate::client::{Client, DATABASES};
 use crate::compare::{self, Ledger};
 use crate::endpoint::Endpoint;
 use crate::error::{Error, Result};
 use crate::load::{Target, load};
 use crate::monitor::{Monitor, Stage};
-use crate::source::read_all;
+use crate::selection::Selection;
+use crate::source::{check_selection, read_all};
 
 const BUFFER_BYTES: usize = 1 << 20;
 /// The number of bytes that an export writes before it asks the kernel to flush them to disk.
@@ -21,8 +25,8 @@ const WRITEBACK_BYTES: usize = 32 << 20;
 /// cannot strip it.
 const END_MARK_BYTES: usize = 40;
 
-/// Copies the contents of an RDB file to a server. Nothing is written unless the entire file is
-/// intact.
+/// Copies the selected keys and all functions of an RDB file to a server. Nothing is written unless
+/// the entire file is intact.
 ///
 /// # Errors
 /// Returns an [`Error`] on failure. Keys that were already written remain in the target.
@@ -35,8 +39,14 @@ pub fn import_file(path: &Path, target: &Target, monitor: &Monitor) -> Result {
 
     // This first pass over the file also checks that it is intact.
     target.check()?;
-    target.check_libraries(|emit| {
+    let selection = &target.endpoint.selection;
+    let mut found = FoundKeys::default();
+    target.check_libraries(monitor, |emit| {
         read_file(&mut file, |event| match event {
+            Event::Key(key) => {
+                found.add(selection, &key);
+                Ok(())
+            }
             // The base of an append-only file is a valid RDB file without the later writes.
             Event::Property(name, value) if name == "aof-base" && value == "1" => {
                 Err(Error::AppendOnlyDirectory)
@@ -45,16 +55,48 @@ pub fn import_file(path: &Path, target: &Target, monitor: &Monitor) -> Result {
         })
     })?;
     require_end(&mut file)?;
+    found.check(selection)?;
 
     file.rewind().map_err(Error::File)?;
     monitor.update(|progress| progress.stage = Stage::Copying);
-    load(&target.endpoint, monitor, &|_| {}, |emit| read_file(&mut file, emit))?;
+    load(&target.endpoint, monitor, &|_| {}, |emit| read_file(&mut file, selection.filter(emit)))?;
     if !target.compare {
         return Ok(());
     }
 
     file.rewind().map_err(Error::File)?;
     compare::compare_imported_file(&mut file, &target.endpoint, monitor)
+}
+
+/// The parts of a selection for which a file has keys.
+#[derive(Default)]
+struct FoundKeys {
+    databases: BTreeSet<u64>,
+    patterns: BTreeSet<Bytes>,
+}
+
+impl FoundKeys {
+    fn add(&mut self, selection: &Selection, key: &Key) {
+        if !selection.contains_database(key.database) {
+            return;
+        }
+        self.databases.insert(key.database);
+        for pattern in selection.patterns() {
+            if !self.patterns.contains(pattern) && matches(pattern, &key.name) {
+                self.patterns.insert(pattern.clone());
+            }
+        }
+    }
+
+    /// Fails if a pattern has no keys, or a database that Redis does not have by default.
+    fn check(&self, selection: &Selection) -> Result {
+        for database in selection.named_databases() {
+            if database >= DATABASES && !self.databases.contains(&database) {
+                return Err(Error::Selection(format!("the file has no database {database}")));
+            }
+        }
+        selection.require_matches(|pattern| Ok(self.patterns.contains(pattern)))
+    }
 }
 
 /// Returns whether `path` is the directory of an append-only file, or is named like a file in one.
@@ -90,6 +132,8 @@ pub struct FileTarget {
     pub replace: bool,
     /// Whether to compare the file with the source before giving it its final name.
     pub compare: bool,
+    /// The keys to export, and the numbers of their databases in the file.
+    pub selection: Selection,
 }
 
 /// Writes the contents of a Flin cluster to an RDB file. The file only gets its final name once it
@@ -107,7 +151,11 @@ pub fn export_file(source: &Endpoint, target: &FileTarget, monitor: &Monitor) ->
         }
     }
 
+    // A file has no client that could translate the numbers of the databases.
+    let source = &Endpoint { selection: target.selection.inverse(), ..source.clone() };
     let mut client = Client::connect(source)?.require_standalone()?;
+    check_selection(std::slice::from_ref(source), &source.selection)?;
+
     let path = std::path::absolute(path).map_err(Error::File)?;
     let dir = path.parent().unwrap_or(&path);
     let partial =

@@ -1,4 +1,5 @@
-//! Copies data between Redis, RDB files and Flin, for `flin import` and `flin export`.
+//! Copies data between Redis, RDB files and Flin, for `flin import` and `flin export`, and from a
+//! backup into a live cluster.
 //!
 //! ```text
 //! an RDB file                  \                     / a server, with ordinary commands (load)
@@ -18,6 +19,8 @@ mod file;
 mod follow;
 mod load;
 mod monitor;
+mod recover;
+mod selection;
 mod server;
 mod source;
 mod threads;
@@ -28,5 +31,7 @@ pub use file::{FileTarget, export_file, import_file};
 pub use flin_rdb::Flavor;
 pub use load::Target;
 pub use monitor::{Monitor, Notice, Progress, Stage};
+pub use recover::{Archive, Outcome, Recovery, read_value};
+pub use selection::Selection;
 pub use server::copy_server;
 pub use source::Method;

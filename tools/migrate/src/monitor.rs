@@ -30,6 +30,7 @@ pub struct Monitor {
 struct State {
     progress: Progress,
     sources: BTreeMap<String, SourceProgress>,
+    last_written: Option<String>,
     omissions: HashSet<u64>,
     /// The hashes of the keys that were omitted in whole or in part.
     omitted_keys: HashSet<u64>,
@@ -61,6 +62,12 @@ pub enum Notice {
     /// the source's current state, for this reason.
     #[error("the target equals the source as it was read, but {0}")]
     ComparedAsRead(String),
+    /// The target has this many selected keys that the source lacks, which is allowed.
+    #[error(
+        "the source lacks {0} of the target's selected keys, which --replace has kept; if an \
+         earlier import wrote them, the source has deleted them since"
+    )]
+    ExtraKeys(u64),
     /// The comparison is not possible for this reason.
     #[error("source and target were not compared: {0}")]
     NotCompared(String),
@@ -81,8 +88,6 @@ pub enum Stage {
     Following,
     /// Waiting for the source to stop receiving writes, after a cut-over was requested.
     Draining,
-    /// Setting the final expiry times.
-    Finishing,
     /// Comparing the source and the target.
     Comparing,
 }
@@ -140,6 +145,15 @@ impl Monitor {
     /// Returns whether [`Monitor::cut_over`] has been called.
     pub fn is_cutting_over(&self) -> bool {
         self.is_cutting_over.load(Relaxed)
+    }
+
+    /// Describes the selected key that a client of the followed source has written last.
+    pub fn last_written_key(&self) -> Option<String> {
+        self.state().last_written.clone()
+    }
+
+    pub(crate) fn set_last_written_key(&self, database: u64, name: &[u8]) {
+        self.state().last_written = Some(key_name(database, name));
     }
 
     pub(crate) fn abort(&self) {

@@ -11,10 +11,11 @@ use crate::source::health::Health;
 use crate::source::replication::Replica;
 use crate::source::scan::read_libraries;
 use crate::source::shards::{Shard, shards};
-use crate::source::{Method, permissions, read_all};
+use crate::source::{Method, check_selection, permissions, read_all};
 use crate::threads::in_parallel;
 
-/// Copies all keys and functions from a server, or from all shards of its Redis Cluster.
+/// Copies the selected keys and all functions from a server, or from all shards of its Redis
+/// Cluster.
 ///
 /// # Errors
 /// Returns an [`Error`] on failure. Keys that were already written remain in the target.
@@ -27,14 +28,21 @@ pub fn copy_server(
     permissions::require(source, method)?;
     let mut client = Client::connect(source)?;
     target.check()?;
-    target.check_libraries(|emit| read_libraries(&mut client, emit))?;
+    target.check_libraries(monitor, |emit| read_libraries(&mut client, emit))?;
     if target.replace && may_be_same_server(&mut client, &mut Client::lazy(&target.endpoint))? {
         return Err(Error::SameServer);
     }
 
     let before = shards(&mut client)?;
-    let endpoint = |shard: &Shard| Endpoint { address: shard.address.clone(), ..source.clone() };
+    let selection = target.endpoint.selection.in_source();
+    let endpoint = |shard: &Shard| Endpoint {
+        address: shard.address.clone(),
+        selection: selection.clone(),
+        ..source.clone()
+    };
     let sources: Vec<_> = before.iter().map(endpoint).collect();
+    check_selection(&sources, &selection)?;
+
     let mut healths = Vec::new();
     for source in &sources {
         // Each shard has its own users.
@@ -53,8 +61,7 @@ pub fn copy_server(
     let abort = |_: &Error| monitor.abort();
     if method == Method::Follow {
         let followers = Followers::new(target, sources.len(), monitor);
-        let followed = in_parallel(&sources, |source| followers.follow(source).inspect_err(abort));
-        followed.and(followers.finish())?;
+        in_parallel(&sources, |source| followers.follow(source).inspect_err(abort))?;
         require_same_shards(&mut client, &before)?;
         if target.compare {
             compare::compare_after_follow(&sources, target, monitor)?;
@@ -74,7 +81,9 @@ pub fn copy_server(
     let compared = compare::compare_after_copy(&sources, ledgers, target, monitor);
 
     // The comparison misses a write to a key that it has already read, so ask the sources too.
+    // Their answer says nothing about a selection, because other applications keep writing.
     match compared {
+        compared if !selection.is_everything() => compared,
         Ok(()) | Err(Error::Different(_)) if recheck_sources(&sources, &healths)? => {
             Err(Error::SourceWritten)
         }

@@ -23,8 +23,8 @@ const ORDERS: &[(&str, &str)] = &[
     (
         "cli",
         "data, manual, port, progress, units, failure, confirmation, redis_url, input, output, \
-         connection, kv, user, backup, bench, cluster, migration, queue, topic, group, command, \
-         shell, watch, top, arguments",
+         connection, selection, kv, user, migration, backup, bench, cluster, queue, topic, group, \
+         slow_log, usage, command, shell, watch, top, arguments",
     ),
     (
         "data",
@@ -47,7 +47,7 @@ const ORDERS: &[(&str, &str)] = &[
     (
         "node",
         "answer, bootstrap, clock, error_chain, panics, procfs, settings, api + metrics + peer + \
-         self_repair, dev, server, command",
+         self_repair, standalone, dev, server, command",
     ),
     (
         "operator",

@@ -4,7 +4,7 @@
 use std::num::NonZeroU32;
 
 use bytes::Bytes;
-use flin_data::partitioner::KeyFamilies;
+use flin_data::partitioner::{KeyFamilies, Partitioner};
 use flin_storage::ids::{FeatureLevel, PartitionId};
 use serde::{Deserialize, Serialize};
 use serde_json::value::{RawValue, to_raw_value};
@@ -123,6 +123,13 @@ impl Manifest {
     /// Returns the number of partitions that the cluster had.
     pub fn partitions(&self) -> usize {
         self.snapshots.len()
+    }
+
+    /// Returns the snapshot of the partition that stores `key`.
+    pub(crate) fn snapshot_of(&self, key: &[u8]) -> &Snapshot {
+        let partitioner =
+            Partitioner::new(self.partitions() as u16).with_families(self.key_families.clone());
+        &self.snapshots[usize::from(partitioner.partition_of(key).0)]
     }
 
     /// Returns whether restoring the backup requires a key.

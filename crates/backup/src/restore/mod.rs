@@ -10,9 +10,13 @@
 //! 3. Transactions that are prepared at the cut are finished, with the same outcome in all their
 //!    partitions.
 //! 4. [`ingest`] sends the rows to the target, and [`users`] adds the users that the target lacks.
+//!
+//! [`extract`] uses the same replay to get a few keys, and [`key_history`] to list a key's changes.
 
 pub(crate) mod cut;
+mod extract;
 mod ingest;
+mod key_history;
 mod log;
 mod replay;
 mod scratch;
@@ -31,7 +35,9 @@ use crate::error::Result;
 use crate::format::manifest::{Manifest, Snapshot};
 use crate::parallel;
 use crate::repository::Repository;
+pub use extract::{Extract, WantedKeys};
 use ingest::{EarlierAttempt, Ingest};
+pub use key_history::{HistoryEntry, KeyChange};
 pub(crate) use log::{Log, decode_entry};
 use replay::Replay;
 pub(crate) use scratch::Scratch;
@@ -108,7 +114,7 @@ impl Repository {
             objects: &objects,
             scratch: &scratch,
             log: &log,
-            ingest: &ingest,
+            sink: &|rows| ingest.send(rows),
             progress: &self.progress,
         };
         send_partitions(&replay, &backup.snapshots)?;

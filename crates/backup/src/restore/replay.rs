@@ -31,7 +31,6 @@ use crate::format::manifest::Snapshot;
 use crate::format::payload::SnapshotPart;
 use crate::objects::{Objects, part_path};
 use crate::progress::Progress;
-use crate::restore::ingest::Ingest;
 use crate::restore::log::Log;
 use crate::restore::scratch::Scratch;
 
@@ -46,7 +45,8 @@ pub(super) struct Replay<'a> {
     pub objects: &'a Objects<'a>,
     pub scratch: &'a Scratch<'a>,
     pub log: &'a Log<'a>,
-    pub ingest: &'a Ingest<'a>,
+    /// The function that sends rows to the target.
+    pub sink: &'a (dyn Fn(Vec<Row>) -> Result<()> + Sync),
     pub progress: &'a Progress,
 }
 
@@ -55,17 +55,7 @@ impl Replay<'_> {
     /// remaining keys are left in the scratch engine. Returns the partition's state at the cut.
     pub fn run(&self, snapshot: &Snapshot) -> Result<PartitionState> {
         let partition = snapshot.partition;
-        let mut touched = TouchedKeys::new();
-        let mut last_stamp = Timestamp(0);
-        self.log.entries(partition, |entry, _| {
-            if let Some(Command { stamp, writes }) = entry.command {
-                last_stamp = last_stamp.max(stamp);
-                writes.iter().for_each(|write| touched.add(write));
-            }
-            Ok(())
-        })?;
-
-        let mut state = self.read_snapshot(snapshot, touched, last_stamp)?;
+        let mut state = self.begin(snapshot, None)?;
         let mut run = Vec::new();
         let mut run_bytes = 0;
         self.log.entries(partition, |entry, bytes| {
@@ -85,6 +75,25 @@ impl Replay<'_> {
             ));
         }
         Ok(state)
+    }
+
+    /// Loads the keys that the log touches, and the `wanted` key, into the scratch engine. All
+    /// other keys are sent to the target. Returns the partition's state in the snapshot.
+    pub fn begin(&self, snapshot: &Snapshot, wanted: Option<&[u8]>) -> Result<PartitionState> {
+        let mut touched = TouchedKeys::new();
+        if let Some(key) = wanted {
+            touched.insert(key);
+        }
+
+        let mut last_stamp = Timestamp(0);
+        self.log.entries(snapshot.partition, |entry, _| {
+            if let Some(Command { stamp, writes }) = entry.command {
+                last_stamp = last_stamp.max(stamp);
+                writes.iter().for_each(|write| touched.add(write));
+            }
+            Ok(())
+        })?;
+        self.read_snapshot(snapshot, touched, last_stamp)
     }
 
     /// Finishes the partition's prepared transactions, applying the changes of those that are in
@@ -114,11 +123,15 @@ impl Replay<'_> {
             rows.retain(|row| row.user_key().is_some_and(|key| !Database::is_temporary_key(key)));
             self.send_rows(rows)
         })??;
-        self.scratch
-            .engine
-            .write(WriteBatch { edits: vec![Edit::delete_range(partition_range(partition))] })?;
+        self.discard(partition)?;
         self.progress.finish_partition();
         Ok(())
+    }
+
+    /// Removes a partition's keys from the scratch engine.
+    pub fn discard(&self, partition: PartitionId) -> Result<()> {
+        let edits = vec![Edit::delete_range(partition_range(partition))];
+        Ok(self.scratch.engine.write(WriteBatch { edits })?)
     }
 
     fn read_snapshot(
@@ -210,7 +223,7 @@ impl Replay<'_> {
 
     fn send_rows(&self, rows: Vec<Row>) -> Result<()> {
         self.progress.add_bytes(rows.iter().map(Row::size_bytes).sum())?;
-        if rows.is_empty() { Ok(()) } else { self.ingest.send(rows) }
+        if rows.is_empty() { Ok(()) } else { (self.sink)(rows) }
     }
 }
 

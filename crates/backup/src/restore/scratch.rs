@@ -10,6 +10,7 @@ use std::path::Path;
 use bytes::Bytes;
 use flin_data::apply::Apply;
 use flin_data::command::{Committed, Content};
+use flin_data::event::EventLog;
 use flin_data::keys::PartitionState;
 use flin_data::standby::ArchivedEntry;
 use flin_engine::rocks::{RocksEngine, RocksOptions};
@@ -80,6 +81,17 @@ impl<'a> Scratch<'a> {
         state: &mut PartitionState,
         entries: impl IntoIterator<Item = ArchivedEntry>,
     ) -> Result<()> {
+        self.apply_with_events(partition, state, entries, &mut EventLog::default())
+    }
+
+    /// Works like [`Scratch::apply`], and records the entries' keyspace events in `event_log`.
+    pub fn apply_with_events(
+        &self,
+        partition: PartitionId,
+        state: &mut PartitionState,
+        entries: impl IntoIterator<Item = ArchivedEntry>,
+        event_log: &mut EventLog,
+    ) -> Result<()> {
         let mut index = state.applied;
         let term = state.applied_term;
         let mut batch = WriteBatch::default();
@@ -94,7 +106,9 @@ impl<'a> Scratch<'a> {
             index = index.next();
             let stamp = command.as_ref().map_or(Timestamp(0), |command| command.stamp);
             let content = command.map_or(Content::Nothing, Content::Command);
+            run.event_log.is_enabled = event_log.is_enabled;
             run.entry(partition, level, Committed { index, term, content })?;
+            event_log.events.append(&mut run.event_log.events);
             if digest.is_some_and(|digest| digest != run.digest(partition)) {
                 return Err(replay_mismatch_error(partition, index, stamp));
             }

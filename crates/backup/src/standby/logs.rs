@@ -187,7 +187,7 @@ pub(super) fn next_span(
             chunk.sequence >= cursor.resume_sequence || Some(chunk.writer) == writer
         });
     }
-    Some(LogSpan { after: cursor.cut.clone(), known: cursor.ends.clone(), chunks })
+    Some(LogSpan { after: cursor.cut.clone(), known: cursor.ends.clone(), chunks, only: None })
 }
 
 /// Returns the positions in `chunks` of the checkpoints that come after `cursor`. The chunks belong

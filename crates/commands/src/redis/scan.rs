@@ -32,7 +32,11 @@ impl ScanOptions {
     }
 }
 
-pub(super) fn parse_cursor(digits: &Bytes) -> Result<u64, Value> {
+/// Parses the cursor of `SCAN` or a similar command.
+///
+/// # Errors
+/// Returns the reply to an invalid cursor.
+pub fn parse_cursor(digits: &Bytes) -> Result<u64, Value> {
     let cursor = from_text(digits).or_else(|| parse_rounded_cursor(digits));
     cursor.ok_or(errors::static_error("ERR invalid cursor"))
 }

@@ -29,7 +29,7 @@ pub(super) const COMMANDS: &[Command] = &[
     command("slowlog", -2, &[Admin, Loading], Server)
         .docs(
             "subcommand",
-            "Logs the last 128 requests to this node that took at least `slowlog_threshold_ms`.",
+            "Logs the last 128 requests to this node that ran for at least `slowlog_threshold_ms`.",
         )
         .subcommands(SLOWLOG),
     command("flin.hotkeys", -1, &[Admin, Loading], Server).docs(
@@ -92,8 +92,9 @@ const CONFIG: &[Command] = &[
         .docs("", "Always fails, because nodes do not write their configuration."),
     command("set", -4, &[Admin, Loading], Server).docs(
         "name value [name value ...]",
-        "Sets `notify-keyspace-events` for the whole cluster. Other settings only accept their \
-         current value. For any other value, the error explains what to change instead.",
+        "Sets `notify-keyspace-events` for the whole cluster, and `slowlog-log-slower-than` for \
+         all running nodes. Other settings only accept their current value. For any other value, \
+         the error explains what to change instead.",
     ),
 ];
 
@@ -127,7 +128,7 @@ const LATENCY: &[Command] = &[
 const SLOWLOG: &[Command] = &[
     command("get", -2, &[Admin, Loading], Server).docs(
         "[count]",
-        "Returns the most recent entries. All arguments except the first key are omitted.",
+        "Returns the most recent entries. They show a script's name and the first key.",
     ),
     command("help", 2, &[Admin, Loading], Server).docs("", "Lists the subcommands."),
     command("len", 2, &[Admin, Loading], Server).docs("", "Returns the number of entries."),

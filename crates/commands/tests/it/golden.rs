@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use std::error::Error;
 
 use bytes::BytesMut;
-use flin_commands::{Call, Command, HandlerStop, Operation, Procedure, Scope, Tx};
+use flin_commands::{Call, Command, HandlerStop, Operation, Procedure, Scope, Standalone, Tx};
 use flin_data::database::Database;
 use flin_data::partitioner::Partitioner;
 use flin_data::transaction::OptimisticTxn;
@@ -17,7 +17,7 @@ use flin_resp::{Limits, RequestDecoder, Value};
 use flin_storage::ids::FeatureLevel;
 use goldenscript::{Context, Runner};
 
-use crate::rows::{Empty, NOW, PARTITIONS, Standalone};
+use crate::rows::{Empty, NOW, PARTITIONS};
 
 struct ScriptRunner {
     txns: [OptimisticTxn; 2],
@@ -99,7 +99,7 @@ fn run_script(name: &str) -> std::io::Result<()> {
         OptimisticTxn::new(Partitioner::new(PARTITIONS), NOW)
             .with_feature_level(FeatureLevel::NEWEST)
     });
-    let mut runner = ScriptRunner { txns, environments: Default::default() };
+    let mut runner = ScriptRunner { txns, environments: [NOW; 2].map(Standalone::new) };
     goldenscript::run(&mut runner, format!("tests/scripts/{name}"))
 }
 

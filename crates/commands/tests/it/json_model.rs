@@ -1,7 +1,7 @@
 //! Compares random JSON updates with a plain tree in memory.
 
 use bytes::Bytes;
-use flin_commands::{Call, Command, Tx};
+use flin_commands::{Call, Command, Standalone, Tx};
 use flin_data::database::Database;
 use flin_data::partitioner::Partitioner;
 use flin_data::transaction::OptimisticTxn;
@@ -10,7 +10,7 @@ use flin_storage::ids::FeatureLevel;
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 
-use crate::rows::{Empty, NOW, PARTITIONS, Standalone};
+use crate::rows::{Empty, NOW, PARTITIONS};
 
 const NAMES: [&str; 4] = ["a", "b", "c-d", "\"é\\,}"];
 
@@ -281,7 +281,7 @@ proptest! {
         items in prop::collection::vec(tree(), 2..5),
         updates in prop::collection::vec((path(), update()), 1..10),
     ) {
-        let environment = Standalone::default();
+        let environment = Standalone::new(NOW);
         let mut database = OptimisticTxn::new(Partitioner::new(PARTITIONS), NOW)
             .with_feature_level(FeatureLevel::NEWEST);
         let mut transaction = database.transaction(&Empty);

@@ -13,7 +13,7 @@ use crate::database::Database;
 use crate::database::operation::DatabaseRead;
 use crate::glob;
 use crate::keys::{
-    EngineKey, Kind, Record, RecordHeader, Space, expiry_range, hash_range, space_range,
+    EngineKey, Kind, Record, RecordHeader, Space, expiry_range, hash_of, hash_range, space_range,
     timer_range, user_key_from_data_key,
 };
 use crate::limits::{PAGE_BYTES_MAX, SCAN_COUNT_MAX};
@@ -27,6 +27,10 @@ use flin_storage::ids::{PartitionId, Timestamp};
 /// The maximum number of expired but not yet removed keys that a key count subtracts. Any expired
 /// keys beyond this limit are included in the count.
 const DUE_COUNTED_MAX: usize = 10_000;
+
+/// The number of keys with a pattern's prefix that fit into a page, however small it is. A page
+/// with that many keys is much cheaper than a scan of the whole partition.
+const PREFIX_KEYS_MIN: u32 = 64;
 
 /// The number of keys that are sampled to estimate a database's statistics.
 const SAMPLE_KEYS: u64 = 32;
@@ -157,33 +161,75 @@ impl PartitionView<'_> {
             self.ensure_none_newly_due()?;
         }
 
-        let (from, to) = hash_range(self.partition, database, position);
-        let prefix_bytes = database.key(&Bytes::new()).len();
-        self.reader.scan(&from, &to, &mut |engine_key, header| {
-            let Some((_, EngineKey::Hash(hash, key))) = EngineKey::parse(engine_key) else {
-                return ControlFlow::Continue(());
-            };
-            page.examine(hash)?;
-            page.add_bytes(key.len());
-
-            let name = &key[prefix_bytes..];
+        let is_wanted = |name: &[u8], header: &[u8]| {
             // Older builds left the header empty and only supported strings.
             let is_kind = |kind| {
                 RecordHeader::parse(header).map_or(Kind::String, |(header, _)| header.kind) == kind
             };
-            if pattern.is_none_or(|pattern| glob::matches(pattern, name))
-                && kind.is_none_or(is_kind)
-            {
-                page.push(name);
-            }
-            ControlFlow::Continue(())
-        })?;
+            pattern.is_none_or(|pattern| glob::matches(pattern, name)) && kind.is_none_or(is_kind)
+        };
+
+        let prefix =
+            pattern.filter(|_| position == 0).map(glob::literal_prefix).unwrap_or_default();
+        if let Some(names) = self.few_keys_under(database, prefix.into(), count, is_wanted)? {
+            names.iter().for_each(|name| page.push(name));
+        } else {
+            let (from, to) = hash_range(self.partition, database, position);
+            let prefix_bytes = database.key(&Bytes::new()).len();
+            self.reader.scan(&from, &to, &mut |engine_key, header| {
+                let Some((_, EngineKey::Hash(hash, key))) = EngineKey::parse(engine_key) else {
+                    return ControlFlow::Continue(());
+                };
+                page.examine(hash)?;
+                page.add_bytes(key.len());
+
+                if is_wanted(&key[prefix_bytes..], header) {
+                    page.push(&key[prefix_bytes..]);
+                }
+                ControlFlow::Continue(())
+            })?;
+        }
 
         let mut page = page.finish();
         if has_due_keys {
             page.keys = self.without_expired(database, page.keys)?;
         }
         Ok(Reply::Keys(page))
+    }
+
+    /// Returns the wanted names that start with `prefix`, in hash order. Returns `None` if the
+    /// prefix is empty, or if its keys do not fit into a page of `count` keys.
+    fn few_keys_under(
+        &self,
+        database: Database,
+        prefix: Bytes,
+        count: u32,
+        is_wanted: impl Fn(&[u8], &[u8]) -> bool,
+    ) -> Result<Option<Vec<Bytes>>> {
+        if prefix.is_empty() || database.check(&database.key(&prefix)).is_err() {
+            return Ok(None);
+        }
+
+        let keys_max = count.clamp(PREFIX_KEYS_MIN, SCAN_COUNT_MAX);
+        let mut names = Vec::new();
+        let mut keys = 0;
+        let mut bytes = 0;
+        let mut fits = true;
+        browse::scan(self, database, &prefix, &prefix, &mut |name, record| {
+            keys += 1;
+            bytes += name.len() + record.len();
+            fits = keys <= keys_max && bytes <= PAGE_BYTES_MAX;
+            if is_wanted(name, record) {
+                names.push(Bytes::copy_from_slice(name));
+            }
+            continue_if(fits)
+        })?;
+
+        if !fits {
+            return Ok(None);
+        }
+        names.sort_by_cached_key(|name| hash_of(&database.key(name)));
+        Ok(Some(names))
     }
 
     pub(super) fn scan_range(&self, from: &[u8], to: Option<&[u8]>, limit: u32) -> ReadResult {

@@ -17,6 +17,7 @@ use prost::Message as _;
 
 use super::request::{Content, LocatedRequest};
 use super::serve::Ending;
+use super::timing::Durations;
 use super::{ClientReply, RequestBatch, StepError};
 use crate::Services;
 use crate::tickets::IssuedTicket;
@@ -48,6 +49,7 @@ impl RequestBatch {
         }
 
         let run = Run::Part(message.encode_to_vec().into());
+        let reports_durations = message.reports_durations;
         drop(message);
 
         let recovery = match issued {
@@ -70,9 +72,15 @@ impl RequestBatch {
             own_writes.add_reply(report);
         }
 
+        let durations = if reports_durations {
+            Durations::take_from(&mut replies)
+        } else {
+            Durations::default()
+        };
+
         let done = replies.len();
         let encoded = replies.into_iter().map(Reply::parse::<Bytes>).collect::<Result<_, _>>();
-        self.finish_forwarded(encoded.map_err(|_| malformed_reply(count))?, count)?;
+        self.finish_forwarded(encoded.map_err(|_| malformed_reply(count))?, durations, count)?;
 
         match ending {
             Some(Ending::ReturnedToOrigin) if done < count => {
@@ -108,6 +116,7 @@ impl RequestBatch {
     pub(super) fn finish_forwarded(
         &mut self,
         encoded: Vec<Bytes>,
+        mut durations: Durations,
         count: usize,
     ) -> Result<(), StepError> {
         if encoded.len() > count {
@@ -121,7 +130,10 @@ impl RequestBatch {
         }
 
         self.finished.reserve(replies.len());
-        replies.into_iter().for_each(|reply| self.reply_to_first(reply));
+        for reply in replies {
+            self.observe(&self.requests[0], durations.next_us());
+            self.reply_to_first(reply);
+        }
         Ok(())
     }
 
@@ -168,6 +180,8 @@ impl RequestBatch {
             has_flushed_scripts: needs_rights
                 && self.submission.services.scripting.was_just_flushed(),
             reports_writes: self.submission.own_writes.is_some(),
+            reports_durations: self.submission.caller().is_some()
+                && self.topology.allows(FeatureLevel::SIXTH),
             stops_at_failure: self.submission.stops_at_failure(),
             ticket: ticket.map(|Ticket { key, sequence, issued }| peer::Ticket {
                 key: key.clone(),

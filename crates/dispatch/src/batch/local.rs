@@ -233,11 +233,11 @@ impl RequestBatch {
                 return Ok(position);
             }
 
-            let request = &mut self.requests[position];
-            assert!(!request.is_attempt, "an attempt must not run as an optimistic transaction");
+            let is_attempt = self.requests[position].is_attempt;
+            assert!(!is_attempt, "an attempt must not run as an optimistic transaction");
 
-            let partitioner = &self.topology.partitioner;
-            let bytes = request.run(transaction, scheduling, &submission, partitioner)?;
+            let bytes = self.run_timed(position, transaction, scheduling)?;
+            let request = &mut self.requests[position];
             reply_bytes += bytes;
             self.earlier.note(request, bytes);
             transaction.has_messages |= !request.output().report.publications.is_empty();

@@ -50,6 +50,7 @@ pub(crate) mod request;
 mod scheduling;
 mod serve;
 mod shortcuts;
+mod timing;
 pub(crate) mod typed;
 pub(crate) mod waiters;
 
@@ -77,6 +78,7 @@ pub(crate) use self::reply::ClientReply;
 use self::request::{Content, LocatedRequest};
 use self::scheduling::Bulk;
 pub use self::serve::serve_batch;
+use self::timing::LatestRun;
 use self::typed::TypedRequest;
 use self::waiters::PushedKeys;
 use crate::errors;
@@ -117,6 +119,7 @@ pub(crate) struct RequestBatch {
     issued_min: Timestamp,
     /// The working memory of the current step's reads, once they have left the event loop.
     allowance: Option<Arc<Allowance>>,
+    latest_run: Option<LatestRun>,
 }
 
 /// A finished request and its reply.
@@ -127,6 +130,7 @@ pub(crate) struct FinishedRequest {
     /// The approximate size of the reply.
     bytes: usize,
     protocol: Protocol,
+    duration_us: u32,
 }
 
 /// The reason why a step made no progress, or why its outcome is unknown.
@@ -172,6 +176,7 @@ impl RequestBatch {
             earlier: EarlierReplies::default(),
             issued_min: Timestamp(0),
             allowance: None,
+            latest_run: None,
         }
     }
 
@@ -231,9 +236,7 @@ impl RequestBatch {
         transaction: &mut Transaction<'_>,
         scheduling: Scheduling,
     ) -> Result<usize, Abort> {
-        let partitioner = &self.topology.partitioner;
-        let run =
-            self.requests[position].run(transaction, scheduling, &self.submission, partitioner);
+        let run = self.run_timed(position, transaction, scheduling);
         let bytes = run.map_err(|interrupt| match interrupt {
             Interrupt::Aborted(abort) => abort,
             Interrupt::NeedsDedicatedThread => Abort::Declined,
@@ -266,6 +269,7 @@ impl RequestBatch {
             if output.is_failure && request.refused_reply_bytes.is_none() {
                 failure.get_or_insert(request.place);
             }
+            self.observe(&request, request.duration_us);
             self.finish(request, output.reply, output.bytes);
         }
 
@@ -332,8 +336,8 @@ impl RequestBatch {
 
 impl FinishedRequest {
     fn of(request: &LocatedRequest, reply: ClientReply, bytes: usize) -> Self {
-        let LocatedRequest { place, protocol, .. } = *request;
-        FinishedRequest { place, reply, bytes, protocol }
+        let LocatedRequest { place, protocol, duration_us, .. } = *request;
+        FinishedRequest { place, reply, bytes, protocol, duration_us }
     }
 }
 

@@ -17,6 +17,7 @@ use futures::FutureExt as _;
 use prost::Message as _;
 
 use super::request::LocatedRequest;
+use super::timing::Durations;
 use super::{RequestBatch, StepError};
 use crate::tickets::IssuedTicket;
 
@@ -151,7 +152,7 @@ impl RequestBatch {
         if is_active(Bug::OmitEarlierReads) {
             return self.repeat_omitted_reads(receipt.replies, count).await;
         }
-        self.finish_forwarded(receipt.replies, count)
+        self.finish_forwarded(receipt.replies, Durations::default(), count)
     }
 
     /// Implements [`Bug::OmitEarlierReads`].
@@ -164,6 +165,6 @@ impl RequestBatch {
         for _ in 0..reads {
             self.run_optimistically(1).await?;
         }
-        self.finish_forwarded(replies.split_off(reads), count)
+        self.finish_forwarded(replies.split_off(reads), Durations::default(), count)
     }
 }

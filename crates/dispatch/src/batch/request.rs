@@ -50,6 +50,8 @@ pub(crate) struct LocatedRequest {
     /// memory.
     pub(super) refused_reply_bytes: Option<usize>,
     output: Option<RunOutput>,
+    /// The total time of the request's runs on this node.
+    pub(super) duration_us: u32,
 }
 
 /// The content of a request: a single command, a `MULTI` block, or typed operations.
@@ -162,6 +164,7 @@ impl LocatedRequest {
             rolled_back: None,
             refused_reply_bytes: None,
             output: None,
+            duration_us: 0,
         }
     }
 
@@ -173,6 +176,7 @@ impl LocatedRequest {
             rolled_back: None,
             refused_reply_bytes: None,
             output: None,
+            duration_us: 0,
             ..*self
         }
     }

@@ -31,6 +31,7 @@ use prost::Message as _;
 
 use super::memory::FREE_REPLY_BYTES;
 use super::request::{Content, LocatedRequest};
+use super::timing::Durations;
 use super::typed::TypedRequest;
 use super::{FinishedRequest, RequestBatch, StepError};
 use crate::Services;
@@ -80,8 +81,8 @@ impl Ending {
 }
 
 /// Runs a prefix of a batch that another node has forwarded. Returns the encoded replies, followed
-/// by the requests' [own writes](OwnWrites) if the sender has asked for them, and by a marker if
-/// the sender must not simply continue.
+/// by the requests' durations and their [own writes](OwnWrites) if the sender has asked for them,
+/// and by a marker if the sender must not simply continue.
 ///
 /// # Errors
 /// Returns [`RequestError::NotLeader`] if this node is not the leader and has executed nothing, and
@@ -133,7 +134,9 @@ pub async fn serve_batch(
         (None, _) => submission.is_returned_to_origin().then_some(Ending::ReturnedToOrigin),
     };
 
+    let durations = submission.reports_durations.then(|| Durations::encode(&finished));
     let mut replies = encode_replies(finished, reservation);
+    replies.extend(durations);
     replies.extend(submission.own_writes.as_ref().map(OwnWrites::take_reply));
     replies.extend(ending.map(Ending::into_reply));
     Ok(replies)
@@ -203,6 +206,7 @@ fn decode(
         requests,
         has_flushed_scripts,
         reports_writes,
+        reports_durations,
         stops_at_failure,
         ticket,
         user_name,
@@ -249,6 +253,7 @@ fn decode(
     if stops_at_failure {
         submission.order = Order::Total;
     }
+    submission.reports_durations = reports_durations;
     submission.own_writes = reports_writes.then(OwnWrites::default);
     Some(RequestBatch::new(submission.into(), topology, requests))
 }

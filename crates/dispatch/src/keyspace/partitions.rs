@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use bytes::Bytes;
 use flin_commands::acl::User;
 use flin_commands::procedure::Filter;
-use flin_commands::redis::databases::{Partitions, names};
+use flin_commands::redis::databases::{Partitions, ShardVersion, names};
 use flin_data::database::Database;
 use flin_data::operation::{DatabaseWrite, KeyPage, Kind, Reply, Write};
 use flin_data::transaction::MemoryBudget as _;
@@ -16,6 +16,7 @@ use futures::future::{TryFutureExt as _, try_join_all};
 
 use super::reply::unexpected;
 use super::{Keyspace, OperationError, Result};
+use crate::Client;
 use crate::client_memory::WAIT_TIMEOUT;
 use crate::working_memory::Allowance;
 
@@ -83,9 +84,13 @@ impl Partitions for VisiblePartitions<'_> {
         }
     }
 
-    fn generation(&self) -> Option<u64> {
+    fn shard_version(&self) -> Option<ShardVersion> {
+        let generation = self.shard?.generation;
+        let known = self.keyspace.client.and_then(Client::known_shard_generation);
+
         // Each process starts at a random number, so that the cursors of other processes differ.
-        Some(self.shard?.generation + (self.keyspace.services.incarnation >> 1))
+        let first = self.keyspace.services.tickets.incarnation >> 1;
+        Some(ShardVersion { generation: first + generation, is_known: known == Some(generation) })
     }
 
     async fn counts(&self, partitions: &[PartitionId], database: Database) -> Result<Vec<i64>> {

@@ -85,8 +85,17 @@ pub struct Pipeline {
     /// Whether the connection can submit requests again after an attempt has been
     /// [declined](Pipeline::declined).
     pub makes_attempts: bool,
-    /// Whether reads of keys are forwarded to their leaders even on port 6384.
-    pub forwards_reads: bool,
+}
+
+/// Where a command that only reads keys may run.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ReadMode {
+    /// The read returns current data. Port 6384 redirects it unless this node is the leader.
+    Leader,
+    /// The read returns current data, and is forwarded to the leader even on port 6384.
+    Forwarded,
+    /// A follower may serve the read from stale data.
+    Stale,
 }
 
 /// The last request of a pipeline, which starts after all earlier requests have finished.
@@ -122,7 +131,6 @@ impl Pipeline {
             may_pause: false,
             is_unordered: false,
             makes_attempts: false,
-            forwards_reads: false,
         }
     }
 
@@ -179,23 +187,24 @@ impl Pipeline {
         self.replies.push(PipelineReply { command: position, watched, protocol, content });
     }
 
-    /// Appends a command that accesses keys. If `stale_reads` is set, a follower may serve it from
-    /// stale data.
+    /// Appends a command that accesses keys.
     pub fn push_call(
         &mut self,
         position: Option<usize>,
         protocol: Protocol,
         call: Call,
-        stale_reads: bool,
+        read_mode: ReadMode,
     ) {
-        let error = self.add(Content::Call(call), protocol, stale_reads).err();
+        let error = self.add(Content::Call(call), protocol, read_mode).err();
         self.push_reply(position, protocol, error.unwrap_or(Value::Null));
     }
 
     /// Appends an `EXEC`.
     pub fn push_exec(&mut self, position: Option<usize>, protocol: Protocol, exec: Exec) {
-        let known = exec.known_reply();
-        let reply = known.or_else(|| self.add(Content::Exec(exec), protocol, false).err());
+        let reply = match exec.known_reply() {
+            None => self.add(Content::Exec(exec), protocol, ReadMode::Leader).err(),
+            known => known,
+        };
         self.push_reply(position, protocol, reply.unwrap_or(Value::Null));
     }
 
@@ -230,13 +239,14 @@ impl Pipeline {
         &mut self,
         content: Content,
         protocol: Protocol,
-        stale_reads: bool,
+        read_mode: ReadMode,
     ) -> Result<(), Value> {
         self.topology.cluster.as_ref().ok_or(LOADING)?;
+        let stale_reads = read_mode == ReadMode::Stale;
         let mut request =
             LocatedRequest::new(self.len(), content, protocol, stale_reads, &self.topology);
         request.location.is_always_forwarded |=
-            self.forwards_reads && request.only_reads && request.location.keys > 0;
+            read_mode == ReadMode::Forwarded && request.only_reads && request.location.keys > 0;
         if self.mode == Mode::Redirect && request.location.spans_slots {
             return Err(CROSSSLOT);
         }

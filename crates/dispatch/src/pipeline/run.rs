@@ -212,7 +212,18 @@ impl Pipeline {
             LastRequest::Procedure { call, procedure, stale_reads, mode } => {
                 let context = context(call.command, stale_reads, mode);
                 let is_blocking = matches!(procedure, Procedure::Wait(_));
+
+                // The other procedures spend most of their time waiting for data or for commits.
+                let is_timed =
+                    matches!(procedure, Procedure::Operations(_) | Procedure::Database(_));
+                let began_us = self.services.clock.monotonic_us();
                 let reply = context.run(&call, procedure).await;
+                if let Some(caller) = &context.caller {
+                    let elapsed_us = self.services.clock.monotonic_us() - began_us;
+                    let elapsed_us = u32::try_from(elapsed_us).unwrap_or(u32::MAX);
+                    caller.observe((&call).into(), if is_timed { elapsed_us } else { 0 });
+                }
+
                 let found_at_once = context.found_at_once.into_inner();
                 if found_at_once.is_some() {
                     self.history.window.widen();

@@ -37,6 +37,8 @@ pub(crate) struct Submission {
     pub(crate) received_us: u64,
     /// The changes that the requests have made, if the client caches keys.
     pub(crate) own_writes: Option<OwnWrites>,
+    /// Whether the forwarding node wants to know how long each request has run.
+    pub(crate) reports_durations: bool,
     /// Whether memory has been reserved for the replies of the next step.
     has_reply_memory: AtomicBool,
 }
@@ -103,6 +105,7 @@ impl Submission {
             order,
             received_us,
             own_writes: None,
+            reports_durations: false,
             has_reply_memory,
         }
     }
@@ -142,6 +145,14 @@ impl Submission {
     /// Returns whether this node must not run any more of the forwarded requests.
     pub(crate) fn is_given_up(&self) -> bool {
         self.is_returned_to_origin() || self.rejection().is_some()
+    }
+
+    /// Returns the client's user, if the client is connected to this node.
+    pub(crate) fn caller(&self) -> Option<&dyn Caller> {
+        match &self.origin {
+            Origin::Client(caller) => caller.as_deref(),
+            Origin::Peer { .. } => None,
+        }
     }
 
     /// Returns the client's permissions.

@@ -21,19 +21,22 @@ pub struct ClusterShard {
     /// How often the shard has lost partitions since the node started. A client that has seen an
     /// earlier generation may not know where these partitions are now.
     pub generation: u64,
+    /// The primary of each node that has one. A primary is its own primary.
+    primaries: BTreeMap<NodeId, NodeId>,
 }
 
 impl ClusterShard {
     /// Returns the shard of the node that sees `topology`, which had this shard before.
     pub(super) fn successor(&self, topology: &Topology) -> ClusterShard {
+        let primaries = topology.primaries();
         let mut partitions = BTreeSet::new();
-        if let Some(primary) = topology.primary_of(topology.node) {
+        if let Some(&primary) = primaries.get(&topology.node) {
             let all = (0..topology.partitions()).map(PartitionId);
             partitions.extend(all.filter(|id| topology.advertised_leader(*id) == Some(primary)));
         }
 
         let has_lost = !self.partitions.is_subset(&partitions);
-        ClusterShard { partitions, generation: self.generation + u64::from(has_lost) }
+        ClusterShard { partitions, generation: self.generation + u64::from(has_lost), primaries }
     }
 }
 
@@ -45,29 +48,33 @@ impl Topology {
         self.leader_of(partition).or_else(|| cluster.preferred_leader(cluster.group_of(partition)))
     }
 
-    /// Returns the primaries whose partitions are all placed on `node`, in ascending order.
-    fn primaries_replicated_by(&self, node: NodeId) -> Vec<NodeId> {
-        let Some(cluster) = &self.cluster else { return Vec::new() };
+    /// Returns the primary of each node. A node that has all partitions of several primaries, and
+    /// leads none, is a replica of the first one.
+    fn primaries(&self) -> BTreeMap<NodeId, NodeId> {
+        let Some(cluster) = &self.cluster else { return BTreeMap::new() };
 
-        let mut has_all = BTreeMap::new();
+        // Find the nodes that have all partitions of each primary.
+        let mut holders = BTreeMap::new();
         for partition in (0..self.partitions()).map(PartitionId) {
             let Some(leader) = self.advertised_leader(partition) else { continue };
-            let replicas = cluster.replicas_of(cluster.group_of(partition));
-            *has_all.entry(leader).or_insert(true) &=
-                replicas.iter().any(|placed| placed.node == node);
+            let group = cluster.group_of(partition);
+            let replicas = cluster.replicas_of(group);
+            let nodes = holders.entry(leader).or_insert_with(|| cluster.nodes_of(group));
+            nodes.retain(|node| replicas.iter().any(|placed| placed.node == *node));
         }
 
-        has_all.retain(|primary, has_all| *has_all && *primary != node);
-        has_all.into_keys().collect()
+        let mut primaries: BTreeMap<_, _> = holders.keys().map(|node| (*node, *node)).collect();
+        for (primary, nodes) in holders {
+            for node in nodes {
+                primaries.entry(node).or_insert(primary);
+            }
+        }
+        primaries
     }
 
     /// Returns `node` if it is a primary, and otherwise the primary whose replica it is, if any.
     pub fn primary_of(&self, node: NodeId) -> Option<NodeId> {
-        let mut partitions = (0..self.partitions()).map(PartitionId);
-        if partitions.any(|partition| self.advertised_leader(partition) == Some(node)) {
-            return Some(node);
-        }
-        self.primaries_replicated_by(node).first().copied()
+        self.shard.primaries.get(&node).copied()
     }
 
     /// Returns the partition that owns the hash slot of a key or channel. Key families do not

@@ -2,6 +2,7 @@
 //! grows with the data that is actually present.
 
 mod array;
+mod cbor;
 mod input;
 mod module;
 mod packed;

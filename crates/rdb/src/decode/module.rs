@@ -1,5 +1,6 @@
 //! Reads JSON documents, and skips the data of other modules, which only they can interpret.
 
+use super::cbor;
 use super::input::Input;
 use crate::element::{Element, Event};
 use crate::error::Error;
@@ -12,16 +13,24 @@ const NAME_ALPHABET: &[u8; 64] =
 /// skipped.
 pub(super) fn read_value(input: &mut Input<'_>) -> Result<Event, Error> {
     let id = input.length()?;
-    if id != JSON_ID {
+    if id != JSON_ID && id != JSON_CBOR_ID {
         return skip_data(id, input);
     }
 
     if input.length()? != STRING {
         return Err(Error::Malformed("a JSON document"));
     }
-    let text = input.string()?;
+    let document = input.string()?;
     skip_values(input)?;
-    Ok(Event::Element(Element::Json(text)))
+    if id == JSON_ID {
+        return Ok(Event::Element(Element::Json(document)));
+    }
+
+    match cbor::to_json(&document) {
+        Ok(text) => Ok(Event::Element(Element::Json(text))),
+        Err(Error::TooLarge) => Ok(Event::Unsupported("the document is too large".to_owned())),
+        Err(error) => Err(error),
+    }
 }
 
 /// Skips a module's data that belongs to no key, and returns an event that describes it.

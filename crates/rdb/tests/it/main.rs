@@ -194,6 +194,49 @@ fn json_document_is_read_and_written_in_the_encoding_of_redis_stack() {
     assert_eq!(flin_rdb::read_payload(&payload, 1_000).unwrap(), [document]);
 }
 
+fn read_cbor(cbor: &[u8]) -> Result<Vec<Event>, Error> {
+    let start = b"REDIS0013\x07\x01j\x81\x45\xe2\x52\x38\xdf\x91\x2c\x04\x05\x80";
+    let length = (cbor.len() as u32).to_be_bytes();
+    read(&[&start[..], &length, cbor, b"\x00\xff", &[0; 8]].concat())
+}
+
+#[test]
+fn json_document_of_redis_8_8_is_converted_to_text() {
+    for (cbor, text) in [
+        (&b"\xa2\x61z\xf6\x62\"\n\x83\xf4\xf5\xa0"[..], r#"{"z":null,"\"\n":[false,true,{}]}"#),
+        (
+            b"\x83\x20\x1b\xff\xff\xff\xff\xff\xff\xff\xff\xf9\x3c\x00",
+            "[-1,18446744073709551615,1.0]",
+        ),
+        (b"\x3b\x7f\xff\xff\xff\xff\xff\xff\xff", "-9223372036854775808"),
+        (b"\xd8\x40\x42\x01\xff", "[1,255]"),
+        (b"\xd8\x48\x42\x01\xff", "[1,-1]"),
+        (b"\xd8\x45\x42\x00\xff", "[65280]"),
+        (b"\xd8\x4d\x42\x00\xff", "[-256]"),
+        (b"\xd8\x46\x44\x00\x00\x00\x80", "[2147483648]"),
+        (b"\xd8\x4e\x44\x00\x00\x00\x80", "[-2147483648]"),
+        (b"\xd8\x47\x48\0\0\0\0\0\0\0\x80", "[9223372036854775808]"),
+        (b"\xd8\x4f\x48\0\0\0\0\0\0\0\x80", "[-9223372036854775808]"),
+        (b"\xd8\x54\x42\x00\x3e", "[1.5]"),
+        (b"\xd8\x55\x44\xcd\xcc\xcc\x3d", "[0.10000000149011612]"),
+        (b"\xd8\x56\x48\0\0\0\0\0\0\0\x40", "[2.0]"),
+        (b"\xda\x00\x01\x00\x00\x42\xc0\x3f", "[1.5]"),
+    ] {
+        assert_eq!(read_cbor(cbor).unwrap()[1], Event::Element(Element::Json(text.into())));
+    }
+}
+
+#[test]
+fn malformed_cbor_is_rejected() {
+    let deep = [0x81; 100_000];
+    let long = b"\x9b\x7f\xff\xff\xff\xff\xff\xff\xff\x01";
+    for cbor in
+        [&b""[..], b"\x01\x01", b"\xa1\x01\x01", b"\x61\xff", b"\xd8\x45\x41\x00", long, &deep]
+    {
+        assert!(matches!(read_cbor(cbor), Err(Error::Malformed(_))), "{cbor:?}");
+    }
+}
+
 #[test]
 fn module_value_is_reported_and_skipped() {
     let module = b"\x07\x01j\x81\x45\xe2\x52\x38\xdf\x91\x2c\x00\x05\x02{}\x02\x07\x00";

@@ -5,7 +5,9 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use bytes::Bytes;
 use flin_meta::MemberState;
+use flin_proto::admin::{Activity, ActivityRow, Grouping, SlowLog, SlowLogEntry};
 use flin_proto::peer::{DiagnoseRequest, Diagnostics};
 use flin_storage::ids::NodeId;
 use serde::Deserialize;
@@ -40,10 +42,8 @@ pub(super) async fn slow_log(call: &Call) -> ApiResult {
     let (nodes, gaps) = ask_all(call, |_| DiagnoseRequest::default()).await;
 
     let user = call.login.user();
-    let mut slow = Vec::new();
     let mut hot = BTreeMap::<_, u64>::new();
-    for (node, diagnostics) in &nodes {
-        slow.extend(diagnostics.slow_log.iter().map(|request| (node, request)));
+    for (_, diagnostics) in &nodes {
         for key in diagnostics
             .hot_keys
             .iter()
@@ -53,16 +53,15 @@ pub(super) async fn slow_log(call: &Call) -> ApiResult {
         }
     }
 
-    slow.sort_by_key(|(_, request)| Reverse(request.unix_seconds));
-    let slow = slow.into_iter().take(SLOW_REQUESTS_MAX).map(|(node, request)| {
-        let words = resp::redacted_words(user, &request.words);
+    let slow = merge_slow_logs(call, &nodes, SLOW_REQUESTS_MAX).into_iter().map(|entry| {
         json!({
-            "node": node,
-            "timeMs": request.unix_seconds * 1_000,
-            "durationUs": request.duration_us,
-            "words": words.iter().map(|word| text(word)).collect::<Vec<_>>(),
-            "address": request.address,
-            "clientName": request.client_name,
+            "node": entry.node,
+            "timeMs": entry.time_ms,
+            "durationUs": entry.duration_us,
+            "words": entry.words,
+            "address": entry.address,
+            "clientName": entry.client_name,
+            "user": entry.user,
         })
     });
 
@@ -80,11 +79,76 @@ pub(super) async fn slow_log(call: &Call) -> ApiResult {
     }))
 }
 
+/// Returns the `count` most recent slow requests of all nodes.
+pub(super) async fn slow_requests(call: &Call, count: usize) -> ApiResult<SlowLog> {
+    call.check(&[b"slowlog", b"get"])?;
+    let (nodes, gaps) = ask_all(call, |_| DiagnoseRequest::default()).await;
+    Ok(SlowLog { entries: merge_slow_logs(call, &nodes, count), gaps })
+}
+
+fn merge_slow_logs(
+    call: &Call,
+    nodes: &[(String, Diagnostics)],
+    count: usize,
+) -> Vec<SlowLogEntry> {
+    let mut slow = Vec::new();
+    for (node, diagnostics) in nodes {
+        slow.extend(diagnostics.slow_log.iter().map(|request| (node, request)));
+    }
+    slow.sort_by_key(|(_, request)| Reverse(request.unix_seconds));
+
+    let mut entries = Vec::new();
+    for (node, request) in slow.into_iter().take(count) {
+        let words =
+            resp::redacted_words(call.login.user(), &request.words, request.detail.as_ref());
+        entries.push(SlowLogEntry {
+            node: node.clone(),
+            time_ms: request.unix_seconds * 1_000,
+            duration_us: request.duration_us,
+            words: words.iter().map(|word| text(word)).collect(),
+            address: request.address.clone(),
+            client_name: request.client_name.clone(),
+            user: request.user.clone(),
+        });
+    }
+    entries
+}
+
+/// Returns the `count` busiest users, commands or keys of all nodes.
+pub(super) async fn activity(call: &Call, by: Grouping, count: usize) -> ApiResult<Activity> {
+    call.check(&[b"flin.hotkeys"])?;
+    let request = |_| DiagnoseRequest { activity: Some(by.into()), ..DiagnoseRequest::default() };
+    let (nodes, gaps) = ask_all(call, request).await;
+
+    let mut sums = BTreeMap::<_, ActivityRow>::new();
+    for rate in nodes.iter().flat_map(|(_, diagnostics)| &diagnostics.activity) {
+        if by != Grouping::Key || resp::may_see_recorded_key(call.login.user(), &rate.name) {
+            let sum = sums.entry((rate.database, &rate.name)).or_default();
+            sum.requests_per_second += rate.requests_per_second;
+            sum.busy_us_per_second += rate.busy_us_per_second;
+        }
+    }
+
+    let named = |((database, name), sum): ((_, &Bytes), _)| ActivityRow {
+        database,
+        name: text(name),
+        ..sum
+    };
+    let mut rows: Vec<_> = sums.into_iter().map(named).collect();
+    rows.sort_by(|a, b| {
+        let by_time = b.busy_us_per_second.total_cmp(&a.busy_us_per_second);
+        by_time.then(b.requests_per_second.total_cmp(&a.requests_per_second))
+    });
+    rows.truncate(count);
+    Ok(Activity { rows, gaps })
+}
+
 pub(super) async fn clients(call: &Call, request: ClientsRequest) -> ApiResult {
     call.check(&[b"client", b"list"])?;
     let share = |nodes: usize| DiagnoseRequest {
         clients_max: CLIENTS_MAX.div_ceil(nodes) as u32,
         client_filter: request.filter.clone(),
+        activity: None,
     };
     let (nodes, gaps) = ask_all(call, share).await;
     let total: u64 = nodes.iter().map(|(_, diagnostics)| diagnostics.clients_matching).sum();

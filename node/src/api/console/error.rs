@@ -61,6 +61,17 @@ impl IntoResponse for ApiError {
     }
 }
 
+impl From<ApiError> for tonic::Status {
+    fn from(error: ApiError) -> Self {
+        let code = match error.status {
+            StatusCode::BAD_REQUEST => tonic::Code::InvalidArgument,
+            StatusCode::FORBIDDEN => tonic::Code::PermissionDenied,
+            _ => tonic::Code::Unavailable,
+        };
+        tonic::Status::new(code, error.message)
+    }
+}
+
 impl From<OperationError> for ApiError {
     fn from(error: OperationError) -> Self {
         match error {

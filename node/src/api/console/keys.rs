@@ -31,15 +31,15 @@ const SKIPPED_PAGES_MAX: usize = 100;
 const STRINGS_MAX: usize = 2_000;
 
 /// A page of keys and folders, ordered by name.
-type KeyPage = Page<Bytes, BrowseRow>;
+pub(super) type KeyPage = Page<Bytes, BrowseRow>;
 
 #[derive(Deserialize)]
 pub(super) struct BrowseRequest {
     #[serde(default)]
-    database: i64,
-    prefix: Text,
+    pub(super) database: i64,
+    pub(super) prefix: Text,
     /// A single-byte delimiter, or an empty string for a flat list.
-    delimiter: Text,
+    pub(super) delimiter: Text,
     from: Option<Text>,
 }
 
@@ -65,11 +65,7 @@ struct Precondition {
 
 pub(super) async fn browse(call: &Call, request: BrowseRequest) -> ApiResult {
     call.check(&[b"scan", b"0"])?;
-    let delimiter = match request.delimiter.0[..] {
-        [] => None,
-        [byte] => Some(byte),
-        _ => return Err(ApiError::invalid("the delimiter must be one ASCII character, or empty")),
-    };
+    let delimiter = parse_delimiter(&request.delimiter.0)?;
 
     let reader = &call.console.reader;
     let partitions = reader.keyspace()?.partitions;
@@ -94,6 +90,14 @@ pub(super) async fn browse(call: &Call, request: BrowseRequest) -> ApiResult {
     let rows = rows.collect::<Vec<_>>();
     let next = page.next.as_deref().map(text);
     Ok(json!({ "rows": rows, "next": next, "gaps": gaps }))
+}
+
+pub(super) fn parse_delimiter(delimiter: &[u8]) -> ApiResult<Option<u8>> {
+    match delimiter {
+        [] => Ok(None),
+        [byte] => Ok(Some(*byte)),
+        _ => Err(ApiError::invalid("the delimiter must be one ASCII character, or empty")),
+    }
 }
 
 /// Returns the first page that has rows visible to the user, along with its gaps. The next page's
@@ -138,7 +142,7 @@ async fn visible_page(call: &Call, partitions: u16, mut browse: Browse) -> (KeyP
     (Page { items: Vec::new(), next: None }, vec![gap.to_owned()])
 }
 
-async fn read_page(
+pub(super) async fn read_page(
     reader: &Reader,
     partition: PartitionId,
     browse: &Browse,

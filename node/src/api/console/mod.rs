@@ -21,9 +21,11 @@ mod origin;
 mod queues;
 mod reader;
 mod redrive;
+mod service;
 mod session;
 mod text;
 mod topics;
+mod usage;
 
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -57,6 +59,7 @@ use catalog::Catalog;
 use error::{ApiError, ApiResult};
 use history::History;
 use reader::Reader;
+use service::CatalogService;
 use session::Sessions;
 
 /// The maximum number of concurrent calls. Further calls wait for up to [`ADMISSION_TIMEOUT`].
@@ -97,6 +100,8 @@ pub(crate) struct Console {
     calls: Semaphore,
     /// A permit for querying all partitions or all nodes, which only one call may do at a time.
     scans: Semaphore,
+    /// A permit for measuring the folders of the key tree.
+    measurements: Semaphore,
     redrives: Arc<Semaphore>,
 }
 
@@ -110,6 +115,7 @@ impl Console {
             catalog: Arc::default(),
             calls: Semaphore::new(CALLS_MAX),
             scans: Semaphore::new(1),
+            measurements: Semaphore::new(1),
             redrives: Arc::new(Semaphore::new(redrive::JOBS_MAX)),
             reader,
             node,
@@ -120,8 +126,8 @@ impl Console {
     }
 
     /// Returns the gRPC service that exposes the catalog.
-    pub(crate) fn catalog_service(&self) -> CatalogServer<Catalog> {
-        CatalogServer::from_arc(self.catalog.clone())
+    pub(crate) fn catalog_service(self: &Arc<Self>) -> CatalogServer<CatalogService> {
+        CatalogServer::new(CatalogService(self.clone()))
     }
 
     fn of(slot: &ConsoleSlot) -> ApiResult<Arc<Console>> {
@@ -183,6 +189,7 @@ async fn dispatch(call: &Call, name: &str, body: &[u8]) -> ApiResult<Response> {
         "partitions" => cluster::partitions(call).await?,
         "history" => cluster::history(call, parse(body)?)?,
         "keys" => keys::browse(call, parse(body)?).await?,
+        "keys/usage" => usage::folders(call, parse(body)?).await?,
         "key/command" => keys::command(call, parse(body)?).await?,
         "key/download" => return download(keys::download(call, parse(body)?).await?),
         "queues" => queues::list(call, parse(body)?).await,

@@ -18,7 +18,7 @@ use crate::peer::cluster::has_leader;
 /// The timeout for reading a partition that has a leader. An election takes less time than this.
 const READ_TIMEOUT: Duration = Duration::from_secs(3);
 /// The number of partitions that a single call queries concurrently.
-const CONCURRENCY: usize = 4;
+pub(super) const CONCURRENCY: usize = 4;
 
 pub(super) type ReadResult<T = Reply> = Result<T, OperationError>;
 

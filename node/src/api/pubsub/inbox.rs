@@ -6,6 +6,8 @@ use std::time::Duration;
 
 use bytes::{BufMut, BytesMut};
 use flin_dispatch::client_memory::{ClientMemory, MemoryReservation};
+use flin_groups::routing::requests::Requests as _;
+use flin_groups::routing::router::Router;
 use flin_resp::Protocol;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep_until};
@@ -36,18 +38,13 @@ pub(crate) enum Subject<'a> {
 /// A callback that checks whether the receiver is currently allowed to see a subject.
 pub(crate) type PermissionCheck = Box<dyn FnMut(Subject<'_>) -> bool + Send>;
 
-/// Where a key is, for a cluster client that subscribes to keyspace events on each primary.
-pub(crate) enum KeyLocation {
-    /// The key is in this node's shard.
-    Here,
-    /// The client gets the key's events from another node.
-    Elsewhere,
-    /// The key is on another node, but slots have moved since the client subscribed.
-    MayHaveMoved,
+/// Limits the keyspace events of a cluster client, which subscribes on each primary, to the keys in
+/// this node's shard.
+pub(crate) struct ShardFilter {
+    pub(crate) router: Router,
+    /// The generation of the shard in which the client subscribed.
+    pub(crate) generation: u64,
 }
-
-/// A callback that returns the location of a key.
-pub(crate) type KeyLocator = Box<dyn Fn(&[u8]) -> KeyLocation + Send + Sync>;
 
 /// The reason why a receiver has missed messages.
 #[derive(Clone, Copy, Debug)]
@@ -64,8 +61,8 @@ pub(crate) struct Inbox {
     reservation: MemoryReservation,
     is_resp3: AtomicBool,
     filled: Notify,
-    /// If set, the receiver only gets the events of the keys in this node's shard.
-    pub(crate) key_locator: Option<KeyLocator>,
+    /// The filter for a subscriber on port 6384.
+    pub(crate) shard_filter: Option<ShardFilter>,
 }
 
 #[derive(Default)]
@@ -88,8 +85,13 @@ impl Inbox {
             reservation: memory.reservation_above(STEP_BYTES),
             is_resp3: AtomicBool::new(false),
             filled: Notify::new(),
-            key_locator: None,
+            shard_filter: None,
         }
+    }
+
+    /// Returns the size of the pending messages.
+    pub(crate) fn bytes(&self) -> usize {
+        self.state().buffer.len()
     }
 
     pub(crate) fn set_protocol(&self, protocol: Protocol) {
@@ -114,14 +116,16 @@ impl Inbox {
             return false;
         }
 
-        match self.key_locator.as_ref().map_or(KeyLocation::Here, |locate| locate(key)) {
-            KeyLocation::Here => true,
-            KeyLocation::Elsewhere => false,
-            KeyLocation::MayHaveMoved => {
-                self.close();
-                false
-            }
+        let Some(filter) = &self.shard_filter else { return true };
+        let topology = filter.router.topology();
+        if topology.shard_contains(key) {
+            return true;
         }
+
+        if topology.shard.generation != filter.generation {
+            self.close();
+        }
+        false
     }
 
     /// Adds an encoded message that is being delivered to `subscribers` subscribers. `message`

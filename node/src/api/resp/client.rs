@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use flin_commands::Command;
 use flin_commands::acl::User;
-use flin_dispatch::{Caller, Client};
+use flin_dispatch::{Caller, Client, Executed};
 use flin_resp::Value;
 use futures::FutureExt as _;
 use futures::future::{BoxFuture, OptionFuture};
@@ -15,8 +15,9 @@ use tokio::net::TcpStream;
 use tokio::time::sleep;
 
 use super::Port;
-use super::clients::Blocking;
+use super::clients::{Blocking, ConnectionInfo};
 use super::commands::local;
+use super::diagnostics::observer::Observer;
 use super::session::Session;
 use crate::api::auth::Login;
 
@@ -29,11 +30,17 @@ pub(super) struct ConnectedClient<'a> {
     pub(super) port: &'a Arc<Port>,
     pub(super) stream: &'a TcpStream,
     pub(super) session: &'a Session,
+    pub(super) known_shard_generation: u64,
 }
 
 impl Client for ConnectedClient<'_> {
     fn caller(&self) -> Option<Arc<dyn Caller>> {
-        Some(Arc::new(PortCaller { port: self.port.clone(), login: self.session.login.clone()? }))
+        let login = self.session.login.clone()?;
+        Some(Arc::new(PortCaller {
+            port: self.port.clone(),
+            login,
+            info: self.session.info.clone(),
+        }))
     }
 
     /// Resolves when the client closes its side, the connection is marked for closing, CLIENT
@@ -58,6 +65,10 @@ impl Client for ConnectedClient<'_> {
         let readiness = self.stream.ready(Interest::READABLE).now_or_never();
         readiness.is_some_and(|readiness| readiness.is_ok_and(|ready| ready.is_read_closed()))
     }
+
+    fn known_shard_generation(&self) -> Option<u64> {
+        Some(self.known_shard_generation)
+    }
 }
 
 /// Resolves once the client has closed its side.
@@ -72,6 +83,7 @@ pub(super) async fn closed(stream: &TcpStream) {
 struct PortCaller {
     port: Arc<Port>,
     login: Login,
+    info: Arc<ConnectionInfo>,
 }
 
 impl Caller for PortCaller {
@@ -85,6 +97,12 @@ impl Caller for PortCaller {
 
     fn authorize_call(&self, command: &Command, request: &[Bytes]) -> Result<(), String> {
         self.login.authorize_call(command, request)
+    }
+
+    fn observe(&self, request: Executed<'_>, duration_us: u32) {
+        let observer =
+            Observer { options: &self.port.options, client: &self.info, user: self.login.name() };
+        observer.observe(request, duration_us);
     }
 
     fn ask_node(

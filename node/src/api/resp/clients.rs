@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard, Weak};
 
 use flin_commands::Command;
 use flin_storage::ids::NodeId;
@@ -14,6 +14,7 @@ use tokio_util::sync::CancellationToken;
 use super::session::is_unordered;
 use super::tracking::invalidations::Invalidations;
 use crate::api::auth::{DEFAULT_USER, Login};
+use crate::api::pubsub::inbox::Inbox;
 
 /// Returns the id for a node's connection with the given number. Ids are unique across nodes, so a
 /// client behind a load balancer cannot address the wrong connection by mistake.
@@ -33,11 +34,30 @@ pub(super) struct ConnectionInfo {
     pub(super) last_command: AtomicUsize,
     /// The RESP version, 2 or 3.
     pub(super) protocol: AtomicU64,
+    pub(super) commands: Total,
+    pub(super) input_bytes: Total,
+    pub(super) output_bytes: Total,
+    /// The size of the output that waits for the client to read.
+    pub(super) unsent_bytes: AtomicUsize,
     labels: Mutex<Labels>,
     pub(super) blocking: watch::Sender<Blocking>,
     pub(super) invalidations: Invalidations,
     /// Closes the connection once its replies are sent.
     pub(super) close: CancellationToken,
+}
+
+/// A counter that only its connection's task changes, so that it needs no atomic addition.
+#[derive(Default)]
+pub(super) struct Total(AtomicU64);
+
+impl Total {
+    pub(super) fn add(&self, amount: u64) {
+        self.0.store(self.get() + amount, Relaxed);
+    }
+
+    fn get(&self) -> u64 {
+        self.0.load(Relaxed)
+    }
 }
 
 /// Whether a connection is in a blocking command and, after CLIENT UNBLOCK, how the command was
@@ -60,6 +80,8 @@ pub(super) struct Labels {
     /// The number of subscribed channels, patterns and shard channels.
     pub(super) subscriptions: [usize; 3],
     pub(super) is_monitor: bool,
+    /// The messages that wait for a subscriber and for a monitor.
+    pub(super) inboxes: [Option<Weak<Inbox>>; 2],
     pub(super) database: u8,
     /// The number of requests queued since MULTI.
     pub(super) queued: Option<usize>,
@@ -119,6 +141,10 @@ impl ConnectionInfo {
             last_request_ms: AtomicU64::new(0),
             last_command: AtomicUsize::new(usize::MAX),
             protocol: AtomicU64::new(2),
+            commands: Total::default(),
+            input_bytes: Total::default(),
+            output_bytes: Total::default(),
+            unsent_bytes: AtomicUsize::new(0),
             labels: Mutex::new(Labels::default()),
             blocking: watch::Sender::new(Blocking::No),
             invalidations: Invalidations::default(),
@@ -160,10 +186,15 @@ impl ConnectionInfo {
             _ => 'N',
         };
 
+        let inboxes = labels.inboxes.iter().flatten().filter_map(Weak::upgrade);
+        let omem =
+            self.unsent_bytes.load(Relaxed) + inboxes.map(|inbox| inbox.bytes()).sum::<usize>();
+
         format!(
             "id={} addr={} laddr={} name={} age={} idle={} flags={flags} db={database} \
-             sub={sub} psub={psub} ssub={ssub} multi={multi} cmd={command} user={} \
-             lib-name={} lib-ver={} resp={} unordered={unordered}",
+             sub={sub} psub={psub} ssub={ssub} multi={multi} omem={omem} cmd={command} user={} \
+             lib-name={} lib-ver={} resp={} unordered={unordered} tot-net-in={} \
+             tot-net-out={} tot-cmds={}",
             self.id,
             self.peer,
             self.local,
@@ -174,6 +205,9 @@ impl ConnectionInfo {
             labels.library,
             labels.library_version,
             self.protocol.load(Relaxed),
+            self.input_bytes.get(),
+            self.output_bytes.get(),
+            self.commands.get(),
         )
     }
 }

@@ -44,7 +44,6 @@ use self::postponed::{Postponed, Request};
 use super::bursts;
 use super::clients::{ConnectionInfo, connection_id};
 use super::commands::DeferredReply;
-use super::diagnostics::sampler::Sampler;
 use super::session::Session;
 use super::{INPUT_BYTES_MIN, Port};
 use crate::api::listener::Socket;
@@ -82,7 +81,6 @@ pub(super) async fn run(port: Arc<Port>, stream: Socket, close: CancellationToke
         input: BytesMut::new(),
         output: BytesMut::new(),
         postponed: Postponed::default(),
-        sampler: Sampler::new(),
         muted: Vec::new(),
         may_block: false,
         history: History::default(),
@@ -117,7 +115,6 @@ struct Connection<'a> {
     output: BytesMut,
     reads_max: usize,
     last_pipeline_len: usize,
-    sampler: Sampler,
     postponed: Postponed,
     /// The messages to publish after the pipeline has run, each with the index of its reply.
     publications: Vec<(usize, Publication)>,
@@ -181,7 +178,7 @@ impl Connection<'_> {
                     if received == 0 {
                         return Ok(());
                     }
-                    self.port.options.stats.input_bytes.inc_by(received as u64);
+                    self.count_input(received);
                     if let Some(since) = waiting_since {
                         self.progress_timeout.waited(since.elapsed());
                         self.progress_timeout.sent(received as u64);

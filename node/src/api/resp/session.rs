@@ -98,6 +98,20 @@ impl Session {
         labels.unordered = self.unordered;
     }
 
+    /// Updates the counts that CLIENT LIST shows, and drops a subscriber without subscriptions.
+    pub(super) fn update_subscriptions(&mut self) {
+        let counts = self.subscriber.as_ref().map_or([0; 3], Subscriber::counts);
+        let inbox = self.subscriber.as_ref().map(|subscriber| Arc::downgrade(&subscriber.inbox));
+        let mut labels = self.info.labels();
+        labels.subscriptions = counts;
+        labels.inboxes[0] = inbox;
+        drop(labels);
+
+        if counts == [0; 3] {
+            self.subscriber = None;
+        }
+    }
+
     /// Returns the inboxes for this connection's pub/sub messages and monitor lines.
     pub(super) fn inboxes(&self) -> [Option<&Inbox>; 2] {
         [

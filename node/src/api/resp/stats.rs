@@ -12,7 +12,7 @@ use flin_storage::mutex::lock;
 use prometheus_client::metrics::counter::Counter;
 
 use super::clients::{ConnectionInfo, Connections};
-use super::diagnostics::hot_keys::HotKeys;
+use super::diagnostics::activity::Activity;
 use super::diagnostics::slow_log::SlowLog;
 use super::pause::Pause;
 
@@ -63,7 +63,7 @@ pub struct Stats {
     latency: Histogram,
     pub(crate) transactions: TransactionMetrics,
     pub(crate) slow_log: SlowLog,
-    pub(super) hot_keys: HotKeys,
+    pub(super) activity: Activity,
     pub(super) pause: Pause,
     /// The number of error replies by error code, which is the reply's first word.
     error_codes: Mutex<BTreeMap<String, u64>>,

@@ -15,7 +15,7 @@ use flin_resp::Value;
 
 use super::{INPUT_BYTES_MIN, Port};
 use crate::api::pubsub::Broker;
-use crate::api::pubsub::inbox::{Inbox, KeyLocation, KeyLocator};
+use crate::api::pubsub::inbox::{Inbox, ShardFilter};
 
 /// The approximate memory usage of a subscription, excluding its name.
 const SUBSCRIPTION_BYTES: usize = 320;
@@ -28,33 +28,25 @@ pub(super) struct Subscriber {
     /// The subscribed names for each [`SubscriptionKind`].
     names: [BTreeSet<Bytes>; 3],
     reservation: MemoryReservation,
-    /// The node's shard, on port 6384.
-    shard: Option<WatchedShard>,
-}
-
-struct WatchedShard {
-    router: Router,
-    /// The generation in which all subscribed shard channels were last known to be in the shard.
-    generation: u64,
+    /// The generation of the node's shard that was last known to contain all shard channels.
+    checked_generation: u64,
 }
 
 impl Subscriber {
     pub(super) fn new(id: u64, port: &Port, topology: &Topology) -> Self {
         let options = &port.options;
         let mut inbox = Inbox::new(&options.memory);
-        let mut shard = None;
+        let generation = topology.shard.generation;
         if options.mode == Mode::Redirect {
-            let router = port.services.router();
-            let generation = topology.shard.generation;
-            inbox.key_locator = Some(key_locator(router.clone(), generation));
-            shard = Some(WatchedShard { router: router.clone(), generation });
+            let router = port.services.router().clone();
+            inbox.shard_filter = Some(ShardFilter { router, generation });
         }
 
         Subscriber {
             id,
             broker: options.broker.clone(),
             inbox: Arc::new(inbox),
-            shard,
+            checked_generation: generation,
             names: Default::default(),
             reservation: options.memory.reservation_above(INPUT_BYTES_MIN as u64),
         }
@@ -100,12 +92,20 @@ impl Subscriber {
         names.into_iter().map(change).collect()
     }
 
-    /// Waits until the node's shard has lost slots.
+    /// Returns the router if the subscriber has shard channels that end when their slots move.
+    fn watched_router(&self) -> Option<&Router> {
+        if self.names[SubscriptionKind::ShardChannel as usize].is_empty() {
+            return None;
+        }
+        self.inbox.shard_filter.as_ref().map(|filter| &filter.router)
+    }
+
+    /// Waits until a subscribed shard channel may have left the node's shard.
     pub(super) async fn slots_moved(&self) {
-        let Some(shard) = &self.shard else { return pending().await };
+        let Some(router) = self.watched_router() else { return pending().await };
         loop {
-            let changed = shard.router.topology_changed();
-            if shard.router.topology().shard.generation != shard.generation {
+            let changed = router.topology_changed();
+            if router.topology().shard.generation != self.checked_generation {
                 return;
             }
             changed.await;
@@ -115,12 +115,12 @@ impl Subscriber {
     /// Unsubscribes from the shard channels that have left the node's shard, and returns the
     /// notices to send. A client that also subscribes at their new node would get duplicates.
     pub(super) fn end_moved_subscriptions(&mut self) -> Vec<Value> {
-        let Some(shard) = &mut self.shard else { return Vec::new() };
-        let topology = shard.router.topology();
-        if shard.generation == topology.shard.generation {
+        let Some(router) = self.watched_router() else { return Vec::new() };
+        let topology = router.topology();
+        if self.checked_generation == topology.shard.generation {
             return Vec::new();
         }
-        shard.generation = topology.shard.generation;
+        self.checked_generation = topology.shard.generation;
 
         let kind = SubscriptionKind::ShardChannel;
         let mut notices = Vec::new();
@@ -177,20 +177,6 @@ impl Drop for Subscriber {
             self.broker.send(&BrokerRequest::default());
         }
     }
-}
-
-/// Returns the locator for a subscriber that began in the given `generation` of the node's shard.
-fn key_locator(router: Router, generation: u64) -> KeyLocator {
-    Box::new(move |key| {
-        let topology = router.topology();
-        if topology.shard_contains(key) {
-            KeyLocation::Here
-        } else if topology.shard.generation == generation {
-            KeyLocation::Elsewhere
-        } else {
-            KeyLocation::MayHaveMoved
-        }
-    })
 }
 
 /// Returns the reply for a RESP2 subscriber if it differs from the reply for other clients.

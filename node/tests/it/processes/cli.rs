@@ -13,7 +13,7 @@ use super::version::Version;
 const EXIT_REJECTED: i32 = 11;
 
 /// Runs `flin` against node 0 with the arguments in `line`.
-async fn run(cluster: &Cluster, line: &str) -> Output {
+pub async fn run(cluster: &Cluster, line: &str) -> Output {
     // Cargo only gives a test the paths of its own package's binaries.
     let program = Version::Current.program().with_file_name("flin");
     assert!(program.is_file(), "{} is missing: `cargo build` builds it", program.display());

@@ -1,5 +1,6 @@
 //! Tests the guarantees that real node processes give to each other and to their clients.
 
+mod activity;
 mod addresses;
 mod administration;
 mod all_nodes;
@@ -50,6 +51,7 @@ mod ties;
 mod tls;
 mod tracking;
 mod transactions;
+mod undo;
 mod updates;
 mod upgrade;
 mod users;

@@ -80,7 +80,7 @@ async fn cursor_of_another_process_continues_over_all_slots() {
 async fn older_connection_is_told_once_that_slots_have_moved() {
     let (cluster, port, _) = start(Layout::MANY_GROUPS).await;
     let mut wires = Vec::new();
-    for _ in 0..4 {
+    for _ in 0..6 {
         let mut wire = Wire::connect(port.address).await;
         assert_eq!(wire.query("DBSIZE").await, format!(":{KEYS}"));
         wires.push(wire);
@@ -88,7 +88,9 @@ async fn older_connection_is_told_once_that_slots_have_moved() {
 
     cluster.lead(SPREAD).await;
     let mut refreshed = wires.pop().unwrap();
-    for (wire, request) in wires.iter_mut().zip(["SCAN 0", "KEYS *", "DBSIZE"]) {
+    let requests = ["SCAN 0", "SCAN 00", "KEYS *", "DBSIZE", "INFO keyspace"];
+    for (wire, request) in wires.iter_mut().zip(requests) {
+        assert!(!wire.query("INFO").await.starts_with('-'));
         let reply = wire.query(request).await;
         assert!(reply.starts_with("-CLUSTERDOWN slots have moved"), "{request}: {reply}");
         assert!(!wire.query(request).await.starts_with('-'), "{request}");

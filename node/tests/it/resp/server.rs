@@ -55,9 +55,10 @@ async fn codes_of_errors_are_counted_up_to_a_limit() {
 async fn config_set_accepts_only_the_current_value_of_a_setting() {
     let (_cluster, port) = proxy().await;
     let script = r#"
-        CONFIG SET TIMEOUT 0 databases 16 slowlog-log-slower-than 0kb => OK
-        CONFIG SET timeout 0 notify-keyspace-events Kg => OK
-        CONFIG SET notify-keyspace-events "" slowlog-log-slower-than 5 => -ERR CONFIG SET is not supported: change the setting slowlog_threshold_ms and restart the node; slowlog-log-slower-than is '0'
+        CONFIG SET TIMEOUT 0kb databases 16 => OK
+        CONFIG SET timeout 0 notify-keyspace-events Kg slowlog-log-slower-than 2500 => OK
+        CONFIG SET notify-keyspace-events "" slowlog-log-slower-than soon => -ERR slowlog-log-slower-than must be a number of microseconds, or -1
+        CONFIG GET slowlog-log-* => ["slowlog-log-slower-than" "2500"]
         CONFIG GET notify-* => ["notify-keyspace-events" "gK"]
         CONFIG SET hz 10 => -ERR CONFIG SET is not supported: change a setting that CONFIG GET * lists; there is no hz
         CONFIG SET timeout 0 databases => -ERR syntax error

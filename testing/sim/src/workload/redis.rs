@@ -10,7 +10,7 @@ use flin_commands::acl::User;
 use flin_commands::{Call, Exec, Step};
 use flin_data::database::Database;
 use flin_dispatch::client_memory::ClientMemory;
-use flin_dispatch::pipeline::{History, Pipeline};
+use flin_dispatch::pipeline::{History, Pipeline, ReadMode};
 use flin_dispatch::{Caller, Client};
 use flin_groups::routing::requests::RequestError;
 use flin_resp::{Protocol, ReplyDecoder, Value};
@@ -84,7 +84,7 @@ impl RedisRequest {
     fn push(&self, pipeline: &mut Pipeline) {
         match self {
             RedisRequest::Command(arguments) => {
-                pipeline.push_call(None, Protocol::Resp2, call(arguments), false);
+                pipeline.push_call(None, Protocol::Resp2, call(arguments), ReadMode::Leader);
             }
             RedisRequest::Multi(queued) => {
                 let steps =

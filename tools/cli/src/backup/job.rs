@@ -1,12 +1,13 @@
 //! The implementation of each backup command. All functions here are blocking.
 
+use std::path::Path;
 use std::time::{Duration, Instant};
 
-use flin_backup::{Arbiter, Archiver, Error, GrpcCluster, Repository};
+use flin_backup::{Arbiter, Archiver, Error, GrpcCluster, Repository, Selection, Until};
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 
-use super::options::{Keep, Options, Task};
+use super::options::{Keep, KeyRestore, Options, Task};
 use super::report::{Backup, Report, Standby, describe_users, excerpt, rfc_3339};
 use crate::connection::{AuthInterceptor, AuthenticatedChannel, Connection, Target};
 use crate::failure::{Failure, Result};
@@ -46,19 +47,11 @@ impl BackupJob {
             )),
             Task::Restore { follow: true, scratch, .. } => self.follow(&scratch.dir())?,
             Task::Promote(promotion) => self.promote(promotion)?,
-            Task::Restore { name, time, scratch, .. } => {
+            Task::History(history) => self.history(history)?,
+            Task::Restore { name, time, keys, scratch, .. } => {
                 let selection = options.selection(name.as_ref());
-                let scratch = scratch.dir();
-                // Check the store first, so that a wrong path is reported even without a cluster.
-                repository.store.check_exists()?;
-                let restored = repository.restore(
-                    &selection,
-                    time.unwrap_or(selection.default_until()),
-                    &self.connect()?,
-                    &scratch,
-                )?;
-                describe_users(restored.users.as_ref()).iter().for_each(|line| eprintln!("{line}"));
-                restored.into()
+                let until = time.unwrap_or(selection.default_until());
+                self.restore(&selection, until, keys, &scratch.dir())?
             }
             Task::Prune(keep) => {
                 let retention = keep.retention().ok_or_else(|| {
@@ -77,6 +70,29 @@ impl BackupJob {
                 }
             }
         })
+    }
+
+    fn restore(
+        &self,
+        selection: &Selection,
+        until: Until,
+        keys: &KeyRestore,
+        scratch: &Path,
+    ) -> Result<Report> {
+        // Check the store first, so that a wrong path is reported even without a cluster.
+        self.repository.store.check_exists()?;
+        if !keys.selection.selection()?.is_everything() {
+            return self.restore_keys(selection, until, keys, scratch);
+        }
+        if keys.replace || keys.dry_run {
+            let message =
+                "--replace and --dry-run need --db or --match; for all keys, give --match '*'";
+            return Err(Failure::Invalid(message.into()));
+        }
+
+        let restored = self.repository.restore(selection, until, &self.connect()?, scratch)?;
+        describe_users(restored.users.as_ref()).iter().for_each(|line| eprintln!("{line}"));
+        Ok(restored.into())
     }
 
     pub fn connect(&self) -> Result<GrpcCluster<AuthInterceptor>> {

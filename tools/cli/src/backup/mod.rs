@@ -1,7 +1,9 @@
 //! The `flin backup` commands. Each command runs on its own thread, while this module shows its
 //! progress and stops it when a signal arrives or its time is up.
 
+mod history;
 mod job;
+mod keys;
 mod options;
 mod promote;
 mod report;
@@ -57,7 +59,13 @@ pub(crate) fn run(target: Target, output: Format, options: Options) -> Result<()
             eprintln!("flin: cannot write {}: {error}", path.display());
         }
     }
-    print_item(&result?, output)
+
+    let report = result?;
+    print_item(&report, output)?;
+    match report {
+        Report::RestoredKeys(keys) if keys.omitted > 0 => Err(Failure::Omitted),
+        _ => Ok(()),
+    }
 }
 
 async fn supervise(job: BackupJob) -> Result<Report> {
@@ -70,6 +78,8 @@ async fn supervise(job: BackupJob) -> Result<Report> {
         Task::Promote(promotion) => Duration::from_millis(promotion.timeout_ms),
         _ => Duration::MAX,
     };
+    // A history is printed while it is read, and a progress line would garble it.
+    let shows_progress = !matches!(job.options.task, Task::History(_));
     let mut work = tokio::task::spawn_blocking(move || job.run());
     let finish = |joined: Result<_, JoinError>| {
         joined.unwrap_or_else(|error| resume_unwind(error.into_panic()))
@@ -79,7 +89,7 @@ async fn supervise(job: BackupJob) -> Result<Report> {
         joined = &mut work => return finish(joined),
         _ = terminate.recv() => false,
         _ = interrupt.recv() => false,
-        () = show(&progress, &standby, output) => false,
+        () = show(&progress, &standby, output), if shows_progress => false,
         () = tokio::time::sleep(time_limit) => true,
     };
 

@@ -10,11 +10,14 @@ use flin_backup::{
     AbsentStore, Cloud, CloudStore, DirectoryStore, Maker, Passphrase, Progress, Repository,
     Retention, Selection, Store, Until, check_name,
 };
+use flin_data::database::Database;
 use jiff::Timestamp;
 use tokio::runtime::Handle;
 
+use crate::data::Data;
 use crate::failure::{Failure, Result};
 use crate::input::read_at_most;
+use crate::selection::{SelectionOptions, parse_database};
 use crate::units::{parse_bytes, parse_ms};
 
 const KEY_VARIABLE: &str = "FLIN_BACKUP_KEY";
@@ -105,8 +108,10 @@ pub(crate) enum Task {
         /// The backup to verify. Defaults to the newest backup
         name: Option<String>,
     },
-    /// Restore keys and users into an empty cluster of any size. An interrupted restore can be
-    /// retried
+    /// List when a key was created, changed, deleted or expired, or show its value at some time
+    History(History),
+    /// Restore keys and users into an empty cluster of any size. With --db or --match, copy only
+    /// those keys, into a cluster that may be in use. An interrupted restore can be retried
     Restore {
         /// The backup to restore. Defaults to the newest backup that covers the requested time
         name: Option<String>,
@@ -116,8 +121,10 @@ pub(crate) enum Task {
         time: Option<Until>,
         /// Run the cluster as a standby that follows the archive until you interrupt it. The
         /// cluster must have the same number of partitions as the source
-        #[arg(long, conflicts_with_all = ["name", "time"])]
+        #[arg(long, conflicts_with_all = ["name", "time", "databases", "patterns", "replace", "dry_run"])]
         follow: bool,
+        #[command(flatten)]
+        keys: KeyRestore,
         #[command(flatten)]
         scratch: Scratch,
     },
@@ -132,6 +139,41 @@ pub(crate) enum Task {
         /// The backup
         name: String,
     },
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct History {
+    /// The key
+    pub key: Data,
+    /// The key's database
+    #[arg(long = "db", value_name = "NUMBER", default_value = "0", value_parser = parse_database)]
+    pub database: Database,
+    /// Show the key's value at this time, such as 2026-03-01T12:00:00Z, or `latest`
+    #[arg(long, value_parser = parse_time)]
+    pub time: Option<Until>,
+    /// List only the changes from this time on, which avoids reading older backups
+    #[arg(long = "since", value_name = "TIME", value_parser = parse_unix_ms, conflicts_with = "time")]
+    pub since_ms: Option<u64>,
+    #[command(flatten)]
+    pub scratch: Scratch,
+}
+
+/// The options for restoring some keys into a live cluster.
+#[derive(Debug, Args)]
+pub(crate) struct KeyRestore {
+    #[command(flatten)]
+    pub selection: SelectionOptions,
+    /// With --db or --match: also replace the keys that exist. By default, only missing keys are
+    /// added
+    #[arg(long)]
+    pub replace: bool,
+    /// With --db or --match: list the keys that would change, and change nothing
+    #[arg(long)]
+    pub dry_run: bool,
+    /// With --db or --match: Flin's RESP port. Defaults to the port just below the gRPC port in
+    /// --address
+    #[arg(long, value_name = "HOST:PORT")]
+    pub resp_address: Option<String>,
 }
 
 #[derive(Debug, Args)]
@@ -281,6 +323,12 @@ fn parse_time(text: &str) -> Result<Until, &'static str> {
     if text == "latest" {
         return Ok(Until::Latest);
     }
+    parse_unix_ms(text)
+        .map(Until::Time)
+        .map_err(|_| "give `latest`, or a time with its zone, as in 2026-03-01T12:00:00Z")
+}
+
+fn parse_unix_ms(text: &str) -> Result<u64, &'static str> {
     let ms = text.parse::<Timestamp>().ok().and_then(|time| time.as_millisecond().try_into().ok());
-    ms.map(Until::Time).ok_or("give `latest`, or a time with its zone, as in 2026-03-01T12:00:00Z")
+    ms.ok_or("give a time with its zone, as in 2026-03-01T12:00:00Z")
 }

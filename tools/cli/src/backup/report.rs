@@ -4,6 +4,8 @@ use flin_backup::{Counts, Maker, Manifest, Restored, RestoredUsers};
 use jiff::Timestamp;
 use serde::Serialize;
 
+use super::history::{ArchivedValue, HistoryEnd};
+use super::keys::RestoredKeys;
 use crate::output::{Printable, columns, or_none};
 use crate::units::{bytes, pluralize};
 
@@ -28,6 +30,9 @@ pub(super) enum Report {
         users_added: usize,
         users_refused: usize,
     },
+    RestoredKeys(RestoredKeys),
+    HistoryEnd(HistoryEnd),
+    Value(ArchivedValue),
     Archived {
         archived_until: Option<String>,
     },
@@ -213,6 +218,9 @@ impl Printable for Report {
                 data.time,
                 data.name
             ),
+            Report::RestoredKeys(keys) => keys.table(),
+            Report::HistoryEnd(end) => end.table(),
+            Report::Value(value) => value.table(),
             Report::Archived { archived_until } => {
                 format!("archived until {}\n", or_none(archived_until.as_ref()))
             }

@@ -1,5 +1,6 @@
 //! The `flin top` command, a terminal version of the console's overview.
 
+mod activity;
 mod sample;
 mod screen;
 mod tables;
@@ -33,6 +34,10 @@ pub(crate) struct Options {
     /// Print this many summaries and exit, even on a terminal
     #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u64).range(1..))]
     count: Option<u64>,
+    /// Show the users, commands or keys whose requests have run for the longest time in the last 5
+    /// to 10 seconds
+    #[arg(long, value_enum)]
+    by: Option<activity::By>,
 }
 
 type Samples = Receiver<Result<Sample>>;
@@ -44,6 +49,10 @@ type Samples = Receiver<Result<Sample>>;
 /// Fails if the first request fails, or on a terminal error.
 pub(crate) async fn run(target: &Target, format: Format, options: &Options) -> Result<()> {
     let connection = Connection::open(target).await?;
+    if let Some(by) = options.by {
+        return activity::show(&connection, format, options, by).await;
+    }
+
     let first = match Sample::take(&connection).await {
         Ok(first) => first,
         Err(failure) => return Err(connection.explain(failure).await),

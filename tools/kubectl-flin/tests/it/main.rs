@@ -146,6 +146,57 @@ fn backup_inherits_store_pod_and_class_from_the_schedule_but_not_retention() {
     assert_eq!(backup["metadata"]["labels"], labels);
 }
 
+/// Creates a namespace whose cluster archives its log, and whose next Job ends with `exit_code`.
+fn archiving_namespace(exit_code: i32) -> Namespace {
+    let namespace = Namespace::new();
+    let status = json!({"bootstrap": {"clusterId": "c1"}});
+    namespace.list("get-flinclusters", json!([{"metadata": {"name": "demo"}, "status": status}]));
+
+    let deployment = |cluster, task| {
+        let labels = json!({"app.kubernetes.io/instance": cluster, "flin.io/backup-task": "t"});
+        let env = json!([{"name": "FLIN_BACKUP_STORE", "value": format!("{cluster}-{task}")}]);
+        let pod = json!({"containers": [{"name": "flin", "args": [task], "env": env}]});
+        json!({"spec": {"template": {"metadata": {"labels": labels}, "spec": pod}}})
+    };
+    let deployments = [("demo", "archive"), ("demo", "restore"), ("other", "archive")];
+    namespace.list("get-deployments", json!(deployments.map(|(of, task)| deployment(of, task))));
+
+    let state = json!({"terminated": {"exitCode": exit_code, "reason": "Error"}});
+    let status = json!({"containerStatuses": [{"name": "flin", "state": state}]});
+    namespace.list("job-pods", json!([{"metadata": {"name": "new-0"}, "status": status}]));
+    namespace.put("logs-new-0", "Added 3\n");
+    namespace
+}
+
+#[test]
+fn restore_runs_in_a_copy_of_the_archiving_pod_and_deletes_it() {
+    let namespace = archiving_namespace(0);
+    assert!(namespace.run("restore --time T").unwrap_err().contains("--db or --match"));
+
+    let output = namespace.run("restore --time T --db 1 --match $(FLIN_BACKUP_KEY)* --dry-run");
+    assert_eq!(output.unwrap(), "Added 3\n");
+
+    let job: Value = serde_json::from_str(&namespace.read("created")).unwrap();
+    let template = &job["spec"]["template"];
+    let container = &template["spec"]["containers"][0];
+    let arguments =
+        "restore --cluster-id=c1 --time=T --db=1 --match=$$(FLIN_BACKUP_KEY)* --dry-run";
+    assert_eq!(container["args"], json!(arguments.split(' ').collect::<Vec<_>>()));
+    assert_eq!(container["env"][0]["value"], "demo-archive");
+    assert_eq!(template["metadata"]["labels"], json!({"app.kubernetes.io/instance": "demo"}));
+    assert!(namespace.read("calls").ends_with("delete jobs new --wait=false\n"));
+}
+
+#[test]
+fn history_fails_if_its_job_fails_or_the_cluster_has_no_backups() {
+    let namespace = archiving_namespace(2);
+    assert!(namespace.run("history -- --time").unwrap_err().contains("status 2"));
+    assert!(namespace.read("created").contains(r#""--","--time"]"#));
+    assert!(namespace.read("calls").ends_with("delete jobs new --wait=false\n"));
+
+    assert!(Namespace::new().run("history cart").unwrap_err().contains("has no log archive"));
+}
+
 #[test]
 fn restart_that_would_not_happen_is_an_error() {
     let namespace = Namespace::new();

@@ -5,8 +5,7 @@ use std::sync::mpsc::{Receiver, sync_channel};
 use std::thread;
 
 use bytes::Bytes;
-use flin_rdb::commands::reply;
-use flin_rdb::{Key, parse_number, request};
+use flin_rdb::{Key, request};
 use flin_resp::Value;
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -24,8 +23,6 @@ use crate::threads::{join, root_cause};
 const CONNECTIONS: usize = 4;
 /// The target size of the values in one batch, which also bounds the size of its fingerprints.
 const BATCH_BYTES_TARGET: u64 = 4 << 20;
-/// The maximum assumed clock skew between the nodes of one cluster.
-const CLOCK_SKEW_MS: u64 = 1_000;
 
 pub(super) type Expect<'a> = &'a mut dyn FnMut(Fingerprint) -> Result;
 
@@ -52,13 +49,11 @@ impl<'a> Checker<'a> {
         let mut has_exact_expiries = true;
         for server in sources.iter().chain([target]) {
             let mut client = Client::lazy(server);
-            let time_ms = unix_ms(client.call(0, request!["TIME"])?).unwrap_or(0);
-            lead_ms = lead_ms.max(time_ms.saturating_sub(now_ms()));
+            lead_ms = lead_ms.max(client.clock_lead_ms()?);
             let probe = client.call(0, request!["PEXPIRETIME", ""])?;
             has_exact_expiries &= !matches!(probe, Value::Error(reason) if is_forbidden(&reason));
         }
 
-        lead_ms += CLOCK_SKEW_MS;
         Ok(Self { target, monitor, lead_ms, has_exact_expiries, mend_from: None })
     }
 
@@ -221,11 +216,4 @@ fn require_permissions(server: &Endpoint, print: &Fingerprint) -> Result {
         Some(reason) if is_forbidden(reason) => Err(server.refused(reason)),
         _ => Ok(()),
     }
-}
-
-/// Parses a `TIME` reply into milliseconds since the Unix epoch.
-fn unix_ms(reply: Value) -> Option<u64> {
-    let number = |part| parse_number::<u64>(&reply::string(part)?);
-    let [seconds, microseconds] = reply::tuple(reply)?;
-    Some(number(seconds)? * 1_000 + number(microseconds)? / 1_000)
 }

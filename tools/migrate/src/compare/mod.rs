@@ -31,6 +31,7 @@ use crate::endpoint::Endpoint;
 use crate::error::{Error, Result};
 use crate::load::Target;
 use crate::monitor::{Monitor, Notice, Progress, Stage};
+use crate::selection::Selection;
 use crate::source::read_all_keys;
 use crate::source::scan::ReadMode;
 use crate::threads::in_parallel;
@@ -47,8 +48,11 @@ pub(crate) fn compare_after_follow(
     run_and_report(monitor, || {
         let checker = Checker::new(sources, &target.endpoint, monitor)?;
         let mut parts = in_parallel(sources, |source| checker.check_server(source, true))?;
+        let extra_keys = checker.find_extra_keys(sources)?;
         if !target.replace {
-            parts.push(checker.find_extra_keys(sources)?);
+            parts.push(extra_keys);
+        } else if extra_keys.count() > 0 {
+            monitor.notify(Notice::ExtraKeys(extra_keys.count()));
         }
         Ok(Findings::merge(parts))
     })
@@ -100,7 +104,8 @@ pub(crate) fn compare_imported_file(
     monitor: &Monitor,
 ) -> Result {
     run_and_report(monitor, || {
-        Checker::new(&[], target, monitor)?.check(|expect| read_fingerprints(file, expect))
+        let checker = Checker::new(&[], target, monitor)?;
+        checker.check(|expect| read_fingerprints(file, &target.selection, expect))
     })
 }
 
@@ -159,7 +164,7 @@ fn check_exported_file(
     let prints = ledger.fingerprints().map_err(Error::Ledger)?;
     let mut expected = prints.filter(|print: &io::Result<_>| print.as_ref().map_or(true, is_kept));
     let mut findings = Findings::default();
-    read_fingerprints(file, &mut |actual| {
+    read_fingerprints(file, &Selection::default(), &mut |actual| {
         if !is_kept(&actual) {
             return Ok(());
         }
@@ -182,9 +187,9 @@ fn check_exported_file(
     Ok(findings)
 }
 
-fn read_fingerprints(file: &mut dyn Read, visit: Expect<'_>) -> Result {
+fn read_fingerprints(file: &mut dyn Read, selection: &Selection, visit: Expect<'_>) -> Result {
     let mut printer = Fingerprinter::default();
-    read_file(file, |event| printer.push(&event).map_or(Ok(()), &mut *visit))
+    read_file(file, selection.filter(|event| printer.push(&event).map_or(Ok(()), &mut *visit)))
 }
 
 /// Runs a comparison, and reports its findings or the reason that it is not possible.

@@ -1,163 +1,154 @@
-//! Prevents keys from expiring in the target while it follows the source.
+//! Detects the writes that reach a key after the target may have expired it.
 //!
-//! The target lags behind the source. If it expired keys by its own clock, it could lose a session
-//! that the source has just extended. Every expiry is therefore postponed by a constant. Expired
-//! keys are removed by the deletions that the source replicates, and the constant is subtracted
-//! again at the cut-over.
+//! The target lags behind the source, but expires keys by its own clock. It can therefore lose a
+//! session that the source has extended in time. The follower remembers each key's expiry time.
+//! The source replicates a deletion before it writes to a key that has expired, so a write that
+//! meets a past time has found the key alive in the source. That key is copied again.
+//!
+//! The target thus has the real expiry times throughout, and the cut-over changes none of them.
 
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::collections::HashMap;
+use std::hash::BuildHasher;
 
 use bytes::Bytes;
-use flin_rdb::{Element, Event, parse_number, request};
-use flin_resp::Value;
+use flin_rdb::{Element, Event, parse_number};
 
-use crate::client::{Client, SCAN_COUNT, request_per_key};
-use crate::error::Result;
-use crate::source::scan::{self, ReadMode};
+/// How long a time is remembered after the replay has passed it. The source's clock may be behind,
+/// and the source may itself be a lagging replica.
+const RETENTION_MS: i64 = 10 * 60_000;
 
-/// The delay added to key expiries. It is about 220,000 years, so that no real expiry is mistaken
-/// for a postponed one.
-const DELAY_MS: i64 = 7_000_000_000_000_000;
-/// Expiry times from this value upward are so distant that they need no delay. The limit leaves
-/// headroom for adding the current time to a relative expiry.
-const POSTPONED_MS_MAX: i64 = 100_000_000_000_000;
-/// The delay added to hash field expiries, whose times are limited to 2^48 in Flin and 2^46 in
-/// Redis.
-const FIELD_DELAY_MS: u64 = 1 << 47;
-const POSTPONED_FIELD_MS_MAX: u64 = 1 << 46;
-
+/// The expiry times of the keys in the target.
 #[derive(Default)]
-pub(super) struct PostponedExpiries {
-    of_keys: AtomicBool,
-    of_fields: AtomicBool,
+pub(super) struct Expiries {
+    /// The times, by a hash of the database, the key's name and the [`Part`]. A time may outlive
+    /// its key, which only causes a needless copy.
+    times: HashMap<u64, i64>,
+    /// The id of the fields of the key that is being copied.
+    copied_fields: u64,
+    pruned_ms: i64,
 }
 
-impl PostponedExpiries {
-    /// Postpones the expiry of a key or field that is being copied.
-    pub(super) fn postponed(&self, mut event: Event) -> Event {
-        match &mut event {
-            Event::Key(key) => key.expiry_ms = key.expiry_ms.map(|ms| self.postpone(ms, 1)),
+/// What a time applies to. The time of a hash's fields is the earliest that any of them had.
+#[derive(Clone, Copy, Hash)]
+enum Part {
+    Key,
+    Fields,
+}
+
+const PARTS: [Part; 2] = [Part::Key, Part::Fields];
+
+impl Expiries {
+    /// Records the expiry of a key or field that is being copied.
+    pub(super) fn record_copy(&mut self, event: &Event) {
+        match event {
+            Event::Key(key) => {
+                self.replace(key.database, &key.name, key.expiry_ms);
+                self.copied_fields = self.id(key.database, &key.name, Part::Fields);
+            }
             Event::Element(Element::Field { expiry_ms: Some(ms), .. }) => {
-                *ms = self.postpone_field(*ms)
+                self.lower(self.copied_fields, ms.cast_signed());
             }
             _ => {}
         }
-        event
     }
 
-    fn postpone_field(&self, ms: u64) -> u64 {
-        if ms >= POSTPONED_FIELD_MS_MAX {
-            return ms;
-        }
-        self.of_fields.store(true, Relaxed);
-        ms + FIELD_DELAY_MS
-    }
-
-    /// Postpones an absolute or relative time that is given in units of `unit_ms`.
-    fn postpone(&self, time: i64, unit_ms: i64) -> i64 {
-        if !(1..POSTPONED_MS_MAX / unit_ms).contains(&time) {
-            return time;
-        }
-        self.of_keys.store(true, Relaxed);
-        time + DELAY_MS / unit_ms
-    }
-
-    /// Postpones the expiry that a write sets. `command` must be lowercase.
-    pub(super) fn rewrite(&self, command: &[u8], request: &mut Vec<Bytes>) {
-        if command == b"hpexpireat"
-            && let Some(ms) = request.get(2).and_then(|ms| parse_number(ms))
-        {
-            request[2] = self.postpone_field(ms).to_string().into();
-        }
-
-        let Some((position, unit_ms)) = time_argument(command, request) else { return };
-        if let Some(time) = request.get(position).and_then(|time| parse_number(time)) {
-            request[position] = self.postpone(time, unit_ms).to_string().into();
-        }
-        if command.ends_with(b"expireat") {
-            // Drop any condition such as `GT`, because the source has already checked it.
-            request.truncate(3);
-        }
-    }
-
-    /// Restores the real expiry of all keys and fields in the target.
-    pub(super) fn restore(&self, target: &mut Client) -> Result {
-        let of_keys = self.of_keys.load(Relaxed);
-        let of_fields = self.of_fields.load(Relaxed);
-        if !of_keys && !of_fields {
-            return Ok(());
-        }
-
-        let mut reader = Client::lazy(&target.endpoint);
-        target.scan(|target, database, names| {
-            if of_fields {
-                restore_fields(&mut reader, target, database, &names)?;
+    /// Records the effect of a write that was sent at `sent_ms`. `command` must be lowercase.
+    pub(super) fn record_write(
+        &mut self,
+        database: u64,
+        command: &[u8],
+        request: &[Bytes],
+        sent_ms: i64,
+    ) {
+        let [_, key, rest @ ..] = request else { return };
+        let time = expiry_of(command, rest, sent_ms);
+        match command {
+            b"del" | b"unlink" => {
+                request[1..].iter().for_each(|key| self.replace(database, key, None));
             }
-            if of_keys {
-                restore_keys(target, database, &names)?;
+            b"mset" => {
+                request[1..].iter().step_by(2).for_each(|key| self.replace(database, key, None));
             }
-            Ok(())
+            _ if replaces_keys(command, request) => self.replace(database, key, time),
+            b"expire" | b"pexpire" | b"expireat" | b"pexpireat" | b"persist" => {
+                self.set(self.id(database, key, Part::Key), time);
+            }
+            b"hpexpireat" => self.lower(self.id(database, key, Part::Fields), time.unwrap_or(0)),
+            b"copy" | b"rename" | b"renamenx" => {
+                for part in PARTS {
+                    let from = self.id(database, key, part);
+                    let time = match command {
+                        b"copy" => self.times.get(&from).copied(),
+                        _ => self.times.remove(&from),
+                    };
+                    self.set(self.id(database, &rest[0], part), time);
+                }
+            }
+            _ => {}
+        }
+    }
+
+    /// Returns whether a key or one of its fields expires by `horizon_ms`.
+    pub(super) fn is_due(&self, database: u64, name: &[u8], horizon_ms: i64) -> bool {
+        PARTS.into_iter().any(|part| {
+            self.times.get(&self.id(database, name, part)).is_some_and(|ms| *ms <= horizon_ms)
         })
     }
-}
 
-fn restore_keys(target: &mut Client, database: u64, names: &[Bytes]) -> Result {
-    let expiries = target.execute(database, &request_per_key("PEXPIRETIME", names))?;
-    let write = |(name, expiry): (&Bytes, Value)| match expiry {
-        Value::Integer(ms) if (DELAY_MS..DELAY_MS + 2 * POSTPONED_MS_MAX).contains(&ms) => {
-            Some(request!["PEXPIREAT", name, ms - DELAY_MS])
+    /// Forgets old times. All writes from before `replayed_ms` must have been replayed.
+    pub(super) fn prune(&mut self, replayed_ms: i64) {
+        if replayed_ms - self.pruned_ms >= RETENTION_MS {
+            self.times.retain(|_, ms| *ms >= replayed_ms - RETENTION_MS);
+            self.pruned_ms = replayed_ms;
         }
-        _ => None,
-    };
-    let writes: Vec<_> = names.iter().zip(expiries).filter_map(write).collect();
-    target.execute(database, &writes).map(drop)
-}
-
-fn restore_fields(
-    reader: &mut Client,
-    target: &mut Client,
-    database: u64,
-    names: &[Bytes],
-) -> Result {
-    let mut hashes = scan::describe(reader, database, names)?;
-    hashes.retain(|key| key.kind == "hash");
-
-    let postponed = FIELD_DELAY_MS..FIELD_DELAY_MS + POSTPONED_FIELD_MS_MAX;
-    let mut key = Bytes::new();
-    let mut writes = Vec::new();
-    scan::read_described(reader, database, hashes, ReadMode::Plain, &mut |event| {
-        match event {
-            Event::Key(next) => key = next.name,
-            Event::Element(Element::Field { name, expiry_ms: Some(ms), .. })
-                if postponed.contains(&ms) =>
-            {
-                writes.push(request!["HPEXPIREAT", key, ms - FIELD_DELAY_MS, "FIELDS", "1", name]);
-            }
-            Event::Unsupported(reason) => return Err(target.endpoint.refused(reason)),
-            _ => {}
-        }
-
-        if writes.len() >= SCAN_COUNT {
-            target.execute(database, &std::mem::take(&mut writes))?;
-        }
-        Ok(())
-    })?;
-    target.execute(database, &writes).map(drop)
-}
-
-/// Returns the position of the expiry argument in a request, and its unit in milliseconds.
-fn time_argument(command: &[u8], request: &[Bytes]) -> Option<(usize, i64)> {
-    let option = |at: usize| match &request[at].to_ascii_lowercase()[..] {
-        b"ex" | b"exat" => Some((at + 1, 1000)),
-        b"px" | b"pxat" => Some((at + 1, 1)),
-        _ => None,
-    };
-    match command {
-        b"expire" | b"expireat" | b"setex" => Some((2, 1000)),
-        b"pexpire" | b"pexpireat" | b"psetex" => Some((2, 1)),
-        b"set" => (3..request.len()).find_map(option),
-        _ => None,
     }
+
+    fn replace(&mut self, database: u64, name: &[u8], expiry_ms: Option<i64>) {
+        self.set(self.id(database, name, Part::Key), expiry_ms);
+        self.set(self.id(database, name, Part::Fields), None);
+    }
+
+    fn set(&mut self, id: u64, expiry_ms: Option<i64>) {
+        match expiry_ms {
+            Some(ms) => self.times.insert(id, ms),
+            None => self.times.remove(&id),
+        };
+    }
+
+    fn lower(&mut self, id: u64, expiry_ms: i64) {
+        let earliest = self.times.entry(id).or_insert(expiry_ms);
+        *earliest = expiry_ms.min(*earliest);
+    }
+
+    fn id(&self, database: u64, name: &[u8], part: Part) -> u64 {
+        self.times.hasher().hash_one((database, name, part))
+    }
+}
+
+/// Returns whether a translated write has the same effect whatever its keys held before.
+pub(super) fn replaces_keys(command: &[u8], request: &[Bytes]) -> bool {
+    match command {
+        b"del" | b"unlink" | b"mset" | b"setex" | b"psetex" => true,
+        b"set" => !request[3..].iter().any(|option| option.eq_ignore_ascii_case(b"keepttl")),
+        _ => false,
+    }
+}
+
+/// Returns the expiry time that a translated write sets. `rest` follows the write's key.
+fn expiry_of(command: &[u8], rest: &[Bytes], sent_ms: i64) -> Option<i64> {
+    let (form, number) = match (command, rest) {
+        (b"set", [_, option, number]) => (option.to_ascii_lowercase(), number),
+        (_, [number, ..]) => (command.to_vec(), number),
+        _ => return None,
+    };
+    let (base_ms, unit_ms) = match &form[..] {
+        b"ex" | b"expire" | b"setex" => (sent_ms, 1_000),
+        b"px" | b"pexpire" | b"psetex" => (sent_ms, 1),
+        b"exat" | b"expireat" => (0, 1_000),
+        b"pxat" | b"pexpireat" | b"hpexpireat" => (0, 1),
+        _ => return None,
+    };
+    Some(parse_number::<i64>(number)?.saturating_mul(unit_ms).saturating_add(base_ms))
 }
 
 #[cfg(test)]
@@ -165,18 +156,31 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_expiry_of_a_write_is_postponed() {
-        let words = |line: &'static str| line.split(' ').map(Bytes::from).collect::<Vec<_>>();
-        for (write, expected) in [
-            ("set ex px NX EX 5", "set ex px NX EX 7000000000005"),
-            ("hpexpireat k 5 GT FIELDS 1 f", "hpexpireat k 140737488355333 GT FIELDS 1 f"),
-            ("set px 5", "set px 5"),
-            ("psetex k 5 6", "psetex k 7000000000000005 6"),
-            ("pexpireat k 9000000000000000000 GT", "pexpireat k 9000000000000000000"),
+    fn key_is_due_from_the_earliest_time_that_its_writes_have_left() {
+        for (writes, due_ms) in [
+            ("set k v PXAT 5", Some(5)),
+            ("set k v ex 2", Some(2_100)),
+            ("set k 5", None),
+            ("psetex k 5 6", Some(105)),
+            ("set k v PXAT 5 | set k v KEEPTTL | incr k", Some(5)),
+            ("set k v PXAT 5 | set k v", None),
+            ("set k v PXAT 5 | mset a k k v", None),
+            ("set k v PXAT 5 | mset a k", Some(5)),
+            ("pexpireat k 5 | expireat k 1", Some(1_000)),
+            ("pexpireat k 5 | persist k", None),
+            ("pexpireat k 5 | del a k", None),
+            ("hpexpireat k 5 FIELDS 1 f | hpexpireat k 9 FIELDS 1 g | persist k", Some(5)),
+            ("hpexpireat a 5 FIELDS 1 f | rename a k", Some(5)),
+            ("pexpireat k 5 | rename k a", None),
+            ("pexpireat k 5 | copy k a | del k | copy a k", Some(5)),
         ] {
-            let mut request = words(write);
-            PostponedExpiries::default().rewrite(&request[0].clone(), &mut request);
-            assert_eq!(request, words(expected));
+            let mut expiries = Expiries::default();
+            for write in writes.split(" | ") {
+                let request: Vec<_> = write.split(' ').map(Bytes::from).collect();
+                expiries.record_write(3, &request[0], &request, 100);
+            }
+            assert_eq!((0..3_000).find(|ms| expiries.is_due(3, b"k", *ms)), due_ms, "{writes}");
+            assert!(!expiries.is_due(0, b"k", i64::MAX));
         }
     }
 }

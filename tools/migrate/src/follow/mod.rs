@@ -20,11 +20,12 @@ use crate::load::{Target, load};
 use crate::monitor::{Monitor, SourceProgress, Stage};
 use crate::source::health::check_link;
 use crate::source::replication::Replica;
-use expiry::PostponedExpiries;
+use crate::source::scan::now_ms;
+use expiry::Expiries;
 use replay::{Replayer, database_number};
 use stale::StaleKeys;
 
-/// How long a source must receive no writes before it is assumed to have no more writers.
+/// How long the selected keys must receive no writes before their writers count as stopped.
 const QUIET_PERIOD: Duration = Duration::from_secs(1);
 /// How often to query the source's replication offset.
 const LAG_POLL_INTERVAL: Duration = Duration::from_millis(250);
@@ -33,7 +34,6 @@ const LAG_POLL_INTERVAL: Duration = Duration::from_millis(250);
 pub(crate) struct Followers<'a> {
     target: &'a Target,
     monitor: &'a Monitor,
-    expiries: PostponedExpiries,
     shards: usize,
     /// The number of shards that are ready for the cut-over.
     complete: AtomicUsize,
@@ -41,8 +41,7 @@ pub(crate) struct Followers<'a> {
 
 impl<'a> Followers<'a> {
     pub(crate) fn new(target: &'a Target, shards: usize, monitor: &'a Monitor) -> Self {
-        let (expiries, complete) = Default::default();
-        Self { target, monitor, expiries, shards, complete }
+        Self { target, monitor, shards, complete: AtomicUsize::new(0) }
     }
 
     /// Follows one shard until the target has all data from all shards.
@@ -87,19 +86,13 @@ impl<'a> Followers<'a> {
         Ok(())
     }
 
-    /// Restores the real expiry times of the target's keys. This must also be called after a
-    /// failure.
-    pub(crate) fn finish(&self) -> Result {
-        self.monitor.update(|progress| progress.stage = Stage::Finishing);
-        self.expiries.restore(&mut Client::lazy(&self.target.endpoint))
-    }
-
-    fn load_snapshot(&self, source: &Endpoint, replica: &mut Replica) -> Result<Replayer<'_>> {
+    fn load_snapshot(&self, source: &Endpoint, replica: &mut Replica) -> Result<Replayer> {
         let stale = Mutex::new(StaleKeys::default());
         let mark = |key: &Key| {
             stale.lock().unwrap_or_else(PoisonError::into_inner).insert(key.database, &key.name)
         };
         let mut database = 0;
+        let mut expiries = Expiries::default();
 
         load(&self.target.endpoint, self.monitor, &mark, |emit| {
             replica.read_snapshot(|event| {
@@ -110,16 +103,18 @@ impl<'a> Followers<'a> {
                         database = database_number(Some(value))?
                     }
                     Event::Library(_) => return Ok(()),
-                    _ => {}
+                    event => expiries.record_copy(event),
                 }
-                emit(self.expiries.postponed(event))
+                emit(event)
             })
         })?;
 
+        let mut target = Client::unordered(&self.target.endpoint);
         Ok(Replayer {
             source: Client::lazy(source),
-            target: Client::unordered(&self.target.endpoint),
-            expiries: &self.expiries,
+            target_lead_ms: target.clock_lead_ms()?,
+            target,
+            expiries,
             stale: stale.into_inner().unwrap_or_else(PoisonError::into_inner),
             database,
             owns_target: self.shards == 1 && !self.target.replace,
@@ -128,7 +123,8 @@ impl<'a> Followers<'a> {
 
     /// Replays at least all writes that the source has executed so far. Returns whether they
     /// included client writes or made any keys stale.
-    fn catch_up(&self, replica: &mut Replica, replayer: &mut Replayer<'_>) -> Result<bool> {
+    fn catch_up(&self, replica: &mut Replica, replayer: &mut Replayer) -> Result<bool> {
+        let asked_ms = now_ms().cast_signed();
         let info = replayer.source.text(request!["INFO", "replication"])?;
         if self.monitor.is_cutting_over() {
             // A replica that has lost its link looks idle, even while its primary receives writes.
@@ -143,7 +139,10 @@ impl<'a> Followers<'a> {
         while replica.offset < goal || start.elapsed() < LAG_POLL_INTERVAL {
             self.monitor.check_aborted()?;
             let replayed = replayer.replay(replica.next_writes()?)?;
-            has_changed |= replayed.writes > replayed.deletions || replayed.has_failures;
+            has_changed |= replayed.has_client_writes || replayed.has_failures;
+            if let Some((database, name)) = &replayed.last_written {
+                self.monitor.set_last_written_key(*database, name);
+            }
 
             let stage =
                 if self.monitor.is_cutting_over() { Stage::Draining } else { Stage::Following };
@@ -152,6 +151,8 @@ impl<'a> Followers<'a> {
             let progress = SourceProgress { stage, lag_bytes, stale_keys: replayer.stale.count() };
             self.monitor.set_source(&replayer.source.endpoint.address, progress);
         }
+
+        replayer.expiries.prune(asked_ms);
         Ok(has_changed)
     }
 }

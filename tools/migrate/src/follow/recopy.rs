@@ -21,7 +21,7 @@ const BATCH_BYTES_MAX: u64 = 32 << 20;
 
 /// Recopies some of the keys that are due. A key that cannot be copied stays stale and is not
 /// reported, because the source may delete it before the cut-over.
-pub(super) fn copy_due(replayer: &mut Replayer<'_>) -> Result {
+pub(super) fn copy_due(replayer: &mut Replayer) -> Result {
     let start = Instant::now();
     let silent = Monitor::default();
     while start.elapsed() < COPY_TIME_LIMIT {
@@ -50,7 +50,7 @@ pub(super) fn copy_due(replayer: &mut Replayer<'_>) -> Result {
 }
 
 /// Recopies all stale keys and the function libraries.
-pub(super) fn copy_all(replayer: &mut Replayer<'_>, monitor: &Monitor) -> Result {
+pub(super) fn copy_all(replayer: &mut Replayer, monitor: &Monitor) -> Result {
     for (database, names) in replayer.stale.take_all() {
         for names in names.chunks(SCAN_COUNT) {
             let keys = scan::describe(&mut replayer.source, database, names)?;
@@ -65,7 +65,7 @@ pub(super) fn copy_all(replayer: &mut Replayer<'_>, monitor: &Monitor) -> Result
 /// Replaces the keys `names` in the target. `keys` describes the subset that still exists in the
 /// source.
 fn copy(
-    replayer: &mut Replayer<'_>,
+    replayer: &mut Replayer,
     database: u64,
     names: &[Bytes],
     keys: Vec<Description>,
@@ -75,7 +75,10 @@ fn copy(
     // that key.
     replayer.target.pipeline(database, &request_per_key("DEL", names))?;
     load(&replayer.target.endpoint, monitor, &|_| {}, |write| {
-        let emit = &mut |event| write(replayer.expiries.postponed(event));
+        let emit = &mut |event| {
+            replayer.expiries.record_copy(&event);
+            write(event)
+        };
         scan::read_described(&mut replayer.source, database, keys, ReadMode::Dump, emit)
     })?;
 

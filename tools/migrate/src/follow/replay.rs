@@ -1,6 +1,6 @@
 //! Replays the source's writes, each at most once. If a write fails, has an unknown outcome or
 //! cannot be replayed, its keys become stale. Keys that are computed from stale keys become stale
-//! too.
+//! too. So do the selected keys of a write that also uses other keys, which the target lacks.
 
 use std::collections::BTreeMap;
 use std::{mem, thread};
@@ -11,36 +11,41 @@ use flin_rdb::commands::{Request, reply};
 use flin_rdb::{parse_number, request};
 use flin_resp::Value;
 
-use super::expiry::PostponedExpiries;
+use super::expiry::{Expiries, replaces_keys};
 use super::stale::StaleKeys;
 use super::translate::{Step, translate};
-use crate::client::{BACKOFF_MAX, Client, is_key_error, transient_error};
+use crate::client::{BACKOFF_MAX, Client, is_key_error, request_per_key, transient_error};
 use crate::error::{Error, Result};
 use crate::load::exceeds_limits;
+use crate::source::scan::now_ms;
 
 /// The threshold for sending all writes as a single transaction, which is faster if more than one
 /// in this many writes has multiple keys. Each multi-key write runs as a transaction, which stalls
 /// the pipeline.
 const WRITES_PER_TRANSACTION: usize = 50;
 
-pub(super) struct Replayer<'a> {
+pub(super) struct Replayer {
     pub(super) source: Client,
     pub(super) target: Client,
-    pub(super) expiries: &'a PostponedExpiries,
+    /// How far the target's clock may be ahead of the local clock.
+    pub(super) target_lead_ms: u64,
+    pub(super) expiries: Expiries,
     pub(super) stale: StaleKeys,
     /// The database that the source's write stream has selected.
     pub(super) database: u64,
-    /// Whether all keys in the target come from this source.
+    /// Whether all selected keys in the target come from this source.
     pub(super) owns_target: bool,
 }
 
-/// The counts of replayed requests.
+/// The outcome of replaying some requests. It only covers the writes to selected keys.
 #[derive(Default)]
 pub(super) struct Replayed {
     pub(super) writes: u64,
-    /// The number of writes that are deletions. A source sends deletions when data expires, even if
-    /// it has no clients.
-    pub(super) deletions: u64,
+    /// Whether any write was more than a deletion. A source sends deletions when data expires, even
+    /// if it has no clients.
+    pub(super) has_client_writes: bool,
+    /// The database and name of the key of the last such write.
+    pub(super) last_written: Option<(u64, Bytes)>,
     /// Whether the target was unavailable for some of the writes.
     pub(super) has_failures: bool,
 }
@@ -66,59 +71,122 @@ impl Write {
     }
 }
 
-/// The writes for each database, in order.
-type Pipelines = BTreeMap<u64, Vec<Write>>;
+/// The writes that have not been sent yet.
+#[derive(Default)]
+struct Batch {
+    /// The writes for each database, in order.
+    pipelines: BTreeMap<u64, Vec<Write>>,
+    /// Whether the current request changes selected keys.
+    is_selected: bool,
+    replayed: Replayed,
+}
 
-impl Replayer<'_> {
+/// The times between which the target has executed some writes, by its own clock.
+#[derive(Clone, Copy)]
+struct Period {
+    sent_ms: i64,
+    horizon_ms: i64,
+}
+
+impl Replayer {
     pub(super) fn replay(&mut self, requests: Vec<Request>) -> Result<Replayed> {
-        let mut pipelines = Pipelines::new();
-        let mut replayed = Replayed::default();
+        let mut batch = Batch::default();
         for request in requests {
             match &request[0].to_ascii_lowercase()[..] {
                 b"select" => self.database = database_number(request.get(1))?,
-                // Skip messages and transaction boundaries, because the target has no clients yet
-                // that would need messages or isolation.
+                // Skip messages and transaction boundaries, because the selected keys have no
+                // clients yet that would need messages or isolation. Libraries are copied at the
+                // cut-over.
                 b"ping" | b"replconf" | b"multi" | b"exec" | b"publish" | b"spublish"
-                | b"script" => {}
+                | b"script" | b"function" => {}
                 command => {
-                    replayed.writes += 1;
-                    replayed.deletions +=
-                        u64::from(matches!(command, b"del" | b"unlink" | b"hdel"));
-                    self.add(command, &request, &mut pipelines)?;
+                    self.add(command, &request, &mut batch)?;
+                    batch.replayed.writes += u64::from(mem::take(&mut batch.is_selected));
                 }
             }
         }
 
-        replayed.has_failures = self.send(pipelines)?;
-        self.stale.check().map(|()| replayed)
+        self.send(&mut batch)?;
+        self.stale.check().map(|()| batch.replayed)
     }
 
-    fn add(&mut self, command: &[u8], request: &Request, pipelines: &mut Pipelines) -> Result {
+    fn add(&mut self, command: &[u8], request: &Request, batch: &mut Batch) -> Result {
+        if !self.may_change_selection(command, request)? {
+            return Ok(());
+        }
+
         match command {
-            // Libraries are copied at the cut-over.
-            b"function" => {}
             b"flushall" | b"flushdb" if self.owns_target => {
-                self.send(mem::take(pipelines))?;
-                self.target.execute(self.database, std::slice::from_ref(request))?;
+                self.send(batch)?;
+                self.flush((command == b"flushdb").then_some(self.database))?;
+                batch.is_selected = true;
+                batch.replayed.has_client_writes = true;
             }
             b"flushall" | b"flushdb" | b"swapdb" | b"eval" | b"evalsha" => {
                 return Err(not_replayable(request));
             }
             _ => match translate(command, request) {
-                Some(steps) => {
-                    steps.into_iter().try_for_each(|step| self.add_step(step, pipelines))?
-                }
+                Some(steps) => steps.into_iter().try_for_each(|step| self.add_step(step, batch))?,
                 None => {
-                    let write = Write::unreplayable(vec![request[1].clone()]);
-                    pipelines.entry(self.database).or_default().push(write);
+                    self.push(self.database, Write::unreplayable(vec![request[1].clone()]), batch)
                 }
             },
         }
         Ok(())
     }
 
-    fn add_step(&mut self, mut step: Step, pipelines: &mut Pipelines) -> Result {
-        let request = &mut step.request;
+    /// Returns whether a write can reach a selected database.
+    fn may_change_selection(&self, command: &[u8], request: &Request) -> Result<bool> {
+        let selection = &self.target.endpoint.selection;
+        Ok(match command {
+            b"flushall" | b"eval" | b"evalsha" | b"move" | b"copy" => true,
+            b"swapdb" => {
+                selection.contains_database(database_number(request.get(1))?)
+                    || selection.contains_database(database_number(request.get(2))?)
+            }
+            _ => selection.contains_database(self.database),
+        })
+    }
+
+    /// Removes the selected keys from one database of the target, or from all of them.
+    fn flush(&mut self, only: Option<u64>) -> Result {
+        let is_flushed = |database| only.is_none_or(|only| only == database);
+        if !self.target.endpoint.selection.patterns().is_empty() {
+            return self.target.scan(|target, database, names| {
+                if is_flushed(database) {
+                    target.execute(database, &request_per_key("DEL", &names))?;
+                }
+                Ok(())
+            });
+        }
+
+        for database in self.target.databases()? {
+            if is_flushed(database) {
+                self.target.execute(database, &[request!["FLUSHDB"]])?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Adds a write to the batch, as far as it changes selected keys.
+    fn push(&self, database: u64, mut write: Write, batch: &mut Batch) {
+        let selection = &self.target.endpoint.selection;
+        if !write.keys().all(|key| selection.contains(database, key)) {
+            write.written.retain(|key| selection.contains(database, key));
+            write = Write::unreplayable(write.written);
+        }
+        let Some(key) = write.written.first() else { return };
+
+        batch.is_selected = true;
+        if !write.step.as_ref().is_some_and(is_deletion) {
+            batch.replayed.has_client_writes = true;
+            batch.replayed.last_written = Some((database, key.clone()));
+        }
+        batch.pipelines.entry(database).or_default().push(write);
+    }
+
+    fn add_step(&mut self, step: Step, batch: &mut Batch) -> Result {
+        let request = &step.request;
         let command = request[0].to_ascii_lowercase();
         let write = match CommandInfo::of(request) {
             Some(known) if known.command.accepts(request.len()) => {
@@ -142,16 +210,12 @@ impl Replayer<'_> {
 
                 let other_db = other_database(&command, request)?;
                 if let Some(other_db) = other_db {
-                    pipelines
-                        .entry(other_db)
-                        .or_default()
-                        .push(Write::unreplayable(written.clone()));
+                    self.push(other_db, Write::unreplayable(written.clone()), batch);
                     if command == b"copy" {
                         return Ok(());
                     }
                 }
 
-                self.expiries.rewrite(&command, request);
                 let is_replayable =
                     other_db.is_none() && has_same_effect(&command) && !exceeds_limits(request);
                 Write { written, read, step: is_replayable.then_some(step) }
@@ -159,7 +223,7 @@ impl Replayer<'_> {
             _ => Write::unreplayable(self.ask_for_keys(request)?),
         };
 
-        pipelines.entry(self.database).or_default().push(write);
+        self.push(self.database, write, batch);
         Ok(())
     }
 
@@ -169,13 +233,13 @@ impl Replayer<'_> {
         keys.ok_or_else(|| not_replayable(request))
     }
 
-    /// Sends the writes and updates the stale keys. Returns whether the target was unavailable.
-    fn send(&mut self, pipelines: Pipelines) -> Result<bool> {
-        let mut has_failures = false;
-        for (database, writes) in pipelines {
+    /// Sends the batch's writes and updates the stale keys.
+    fn send(&mut self, batch: &mut Batch) -> Result {
+        for (database, writes) in mem::take(&mut batch.pipelines) {
+            let sent_ms = now_ms().cast_signed();
             let replies = match self.attempt(database, &writes) {
                 Err(Error::Unavailable { .. }) => {
-                    has_failures = true;
+                    batch.replayed.has_failures = true;
                     // This call retries until the target is available again.
                     self.target.call(0, request!["PING"])?;
                     Vec::new()
@@ -183,17 +247,19 @@ impl Replayer<'_> {
                 replies => replies?,
             };
             if replies.iter().any(|reply| transient_error(reply).is_some()) {
-                has_failures = true;
+                batch.replayed.has_failures = true;
                 // Back off, because every write sent during an election makes more keys stale.
                 thread::sleep(BACKOFF_MAX);
             }
 
+            let horizon_ms = (now_ms() + self.target_lead_ms).cast_signed();
             let mut replies = replies.iter();
             for write in writes {
-                self.track(database, &write, write.step.as_ref().and_then(|_| replies.next()))?;
+                let reply = write.step.as_ref().and_then(|_| replies.next());
+                self.track(database, &write, reply, Period { sent_ms, horizon_ms })?;
             }
         }
-        Ok(has_failures)
+        Ok(())
     }
 
     /// Sends the writes that can be replayed, and returns their replies.
@@ -216,8 +282,13 @@ impl Replayer<'_> {
 
     /// Updates the stale keys after a write. `reply` is `None` if the write was not sent or its
     /// outcome is unknown.
-    fn track(&mut self, database: u64, write: &Write, reply: Option<&Value>) -> Result {
-        let is = |step: &Step, name: &[u8]| step.request[0].eq_ignore_ascii_case(name);
+    fn track(
+        &mut self,
+        database: u64,
+        write: &Write,
+        reply: Option<&Value>,
+        period: Period,
+    ) -> Result {
         let are_stale = match write.step.as_ref().zip(reply) {
             Some((_, reply @ Value::Error(reason)))
                 if !is_key_error(reason) && transient_error(reply).is_none() =>
@@ -226,8 +297,17 @@ impl Replayer<'_> {
             }
             None => true,
             Some((step, reply)) if !step.expected.is_met_by(reply) => true,
-            Some((step, _)) if is(step, b"del") || is(step, b"unlink") => false,
-            Some(_) => write.keys().any(|key| self.stale.contains(database, key)),
+            Some((step, _)) => {
+                let command = step.request[0].to_ascii_lowercase();
+                let is_unreliable = |key: &Bytes| {
+                    let is_due = self.expiries.is_due(database, key, period.horizon_ms);
+                    self.stale.contains(database, key) || (is_due && !is_deletion(step))
+                };
+                let are_stale =
+                    !replaces_keys(&command, &step.request) && write.keys().any(is_unreliable);
+                self.expiries.record_write(database, &command, &step.request, period.sent_ms);
+                are_stale
+            }
         };
 
         for key in &write.written {
@@ -239,6 +319,12 @@ impl Replayer<'_> {
         }
         Ok(())
     }
+}
+
+/// Returns whether a step is of the kind that the source sends when data expires.
+fn is_deletion(step: &Step) -> bool {
+    let names = ["del", "unlink", "hdel"];
+    names.iter().any(|name| step.request[0].eq_ignore_ascii_case(name.as_bytes()))
 }
 
 /// Returns whether a successful replay of `command` has the same effect as it had in the source.

@@ -56,6 +56,7 @@ pub(super) fn translate(command: &[u8], request: &[Bytes]) -> Option<Vec<Step>> 
     let [_, key, rest @ ..] = request else { return Some(unchanged()) };
     match command {
         b"set" => set(key, rest),
+        b"expireat" | b"pexpireat" => Some(vec![request.get(..3)?.to_vec().into()]),
         b"msetex" => Some(set_many(&request[1..]).unwrap_or_else(unchanged)),
         b"hsetex" => set_fields(key, rest),
         b"hgetdel" => Some(vec![[&request!["HDEL", key][..], rest.get(2..)?].concat().into()]),
@@ -65,8 +66,8 @@ pub(super) fn translate(command: &[u8], request: &[Bytes]) -> Option<Vec<Step>> 
         b"xackdel" => acknowledge_and_delete(key, rest),
         // The producer state of `XADD IDMP` is not copied.
         b"xcfgset" | b"xidmprecord" => Some(Vec::new()),
-        // These commands can set an expiry that would not be postponed, or have no equivalent in
-        // Flin.
+        // These commands can set an expiry that the follower does not track, or have no equivalent
+        // in Flin.
         b"restore" | b"restore-asking" | b"getex" | b"hgetex" | b"hexpire" | b"hexpireat"
         | b"hpexpire" | b"increx" | b"xnack" => None,
         _ => Some(unchanged()),
@@ -231,6 +232,7 @@ mod tests {
             ("xtrim s MINID 5 DELREF", None),
             ("xackdel s g KEEPREF IDS 1 1-1", Some("XACK s g 1-1 | XDEL s 1-1")),
             ("xdelex s IDS 1 1-1 ACKED", None),
+            ("pexpireat k 5 GT", Some("pexpireat k 5")),
             ("incr k", Some("incr k")),
         ] {
             let request: Vec<_> = write.split(' ').map(Bytes::from).collect();

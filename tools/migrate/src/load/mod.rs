@@ -20,7 +20,7 @@ use flin_resp::Value;
 use crate::client::Client;
 use crate::endpoint::Endpoint;
 use crate::error::{Error, Result};
-use crate::monitor::Monitor;
+use crate::monitor::{Monitor, key_name};
 use crate::source::scan::{Emit, read_libraries};
 use crate::threads::{join, root_cause};
 use piece::{Piece, Splitter, TARGET_BYTES, TARGET_REQUESTS};
@@ -34,8 +34,8 @@ const SLOTS: usize = 16_384;
 pub struct Target {
     /// The server's address and credentials.
     pub endpoint: Endpoint,
-    /// Whether the target may already contain keys. Keys with the same name as a copied key are
-    /// overwritten.
+    /// Whether the target may already contain selected keys. Keys with the same name as a copied
+    /// key are overwritten.
     pub replace: bool,
     /// Whether to compare the target with the source at the end.
     pub compare: bool,
@@ -44,18 +44,36 @@ pub struct Target {
 impl Target {
     /// Checks that the target can be written to.
     pub(crate) fn check(&self) -> Result {
+        let Endpoint { address, selection, .. } = &self.endpoint;
         let mut client = Client::connect(&self.endpoint)?.require_standalone()?;
-        if !self.replace && !client.databases()?.is_empty() {
-            return Err(Error::NotEmpty(self.endpoint.address.clone()));
+        client.require_databases()?;
+        if self.replace {
+            return Ok(());
+        }
+
+        if selection.is_everything() && !client.databases()?.is_empty() {
+            return Err(Error::NotEmpty(address.clone()));
+        }
+        if !selection.is_everything()
+            && let Some(key) = client.any_key()?
+        {
+            let key = key_name(selection.target_of(key.database), &key.name);
+            return Err(Error::SelectionNotEmpty { address: address.clone(), key });
         }
         Ok(())
     }
 
     /// Checks that no library emitted by `source` would replace a different library of the same
-    /// name in the target, unless replacing is allowed.
-    pub(crate) fn check_libraries(&self, source: impl FnOnce(Emit<'_>) -> Result) -> Result {
+    /// name in the target, unless replacing is allowed. A selection never replaces a library,
+    /// because another application may be using it.
+    pub(crate) fn check_libraries(
+        &self,
+        monitor: &Monitor,
+        source: impl FnOnce(Emit<'_>) -> Result,
+    ) -> Result {
+        let keeps_libraries = !self.endpoint.selection.is_everything();
         let mut existing = HashMap::new();
-        if !self.replace {
+        if keeps_libraries || !self.replace {
             read_libraries(&mut Client::lazy(&self.endpoint), &mut |event| {
                 if let Event::Library(code) = event {
                     existing.insert(library_name(&code), code);
@@ -67,12 +85,14 @@ impl Target {
         source(&mut |event| {
             let Event::Library(code) = event else { return Ok(()) };
             let name = library_name(&code);
-            match existing.get(&name) {
-                Some(other) if *other != code => {
-                    Err(Error::OtherLibrary { address: self.endpoint.address.clone(), name })
-                }
-                _ => Ok(()),
+            if existing.get(&name).is_none_or(|other| *other == code) {
+                return Ok(());
             }
+            if !keeps_libraries {
+                return Err(Error::OtherLibrary { address: self.endpoint.address.clone(), name });
+            }
+            monitor.omit(format!("library {name}: the target has a different one with this name"));
+            Ok(())
         })
     }
 }
@@ -139,7 +159,14 @@ impl Loader<'_> {
     }
 
     fn load_library(&mut self, code: &Bytes) -> Result {
-        match self.client.call(0, request!["FUNCTION", "LOAD", "REPLACE", code])? {
+        let request = match self.client.endpoint.selection.is_everything() {
+            true => request!["FUNCTION", "LOAD", "REPLACE", code],
+            false => request!["FUNCTION", "LOAD", code],
+        };
+
+        match self.client.call(0, request)? {
+            // `Target::check_libraries` has already reported it if the existing library differs.
+            Value::Error(reason) if reason.ends_with("' already exists") => {}
             Value::Error(reason) => {
                 self.monitor.omit(format!("library \"{}\": {reason}", shebang(code)));
             }

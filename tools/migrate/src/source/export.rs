@@ -1,6 +1,7 @@
 //! Reads a Flin cluster with `EXPORT`, which lists keys in on-disk order and includes the values of
 //! strings.
 
+use std::ops::ControlFlow;
 use std::sync::mpsc::sync_channel;
 use std::thread;
 
@@ -21,9 +22,12 @@ struct Page {
     collections: Vec<Description>,
 }
 
-/// Returns whether `EXPORT` can be used. The user may lack permission to run it.
+/// Returns whether `EXPORT` can be used. It has no patterns, and the user may lack permission to
+/// run it.
 pub(super) fn is_available(client: &mut Client) -> Result<bool> {
-    Ok(client.is_flin()? && !client.call(0, request!["EXPORT", "0"])?.is_error())
+    Ok(client.endpoint.selection.patterns().is_empty()
+        && client.is_flin()?
+        && !client.call(0, request!["EXPORT", "0"])?.is_error())
 }
 
 /// Emits all keys, while a background thread prefetches the next page.
@@ -32,7 +36,7 @@ pub(super) fn read_all(client: &mut Client, mode: ReadMode, emit: Emit<'_>) -> R
     let mut fetching = Client::lazy(&client.endpoint);
     let request = |cursor: Bytes| request!["EXPORT", cursor];
     let send = move |_: &mut Client, database, page| {
-        sender.send((database, page)).map_err(|_| Error::Aborted)
+        sender.send((database, page)).map(ControlFlow::Continue).map_err(|_| Error::Aborted)
     };
 
     thread::scope(|scope| {

@@ -7,10 +7,12 @@ mod plain;
 pub(crate) mod replication;
 pub(crate) mod scan;
 pub(crate) mod shards;
-mod stream_extras;
+pub(crate) mod stream_extras;
 
 use crate::client::Client;
+use crate::endpoint::Endpoint;
 use crate::error::Result;
+use crate::selection::Selection;
 use scan::{Emit, ReadMode};
 
 /// The method used to read a server.
@@ -24,6 +26,23 @@ pub enum Method {
     Follow,
     /// Read the keys one by one.
     Scan,
+}
+
+/// Fails unless the selected databases exist in the `sources`, and each pattern matches a key.
+pub(crate) fn check_selection(sources: &[Endpoint], selection: &Selection) -> Result {
+    for source in sources {
+        Client::lazy(source).require_databases()?;
+    }
+
+    selection.require_matches(|pattern| {
+        for source in sources {
+            let endpoint = Endpoint { selection: selection.with_only(pattern), ..source.clone() };
+            if Client::lazy(&endpoint).any_key()?.is_some() {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    })
 }
 
 /// Emits all of a server's libraries and keys, one key at a time.

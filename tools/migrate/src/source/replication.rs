@@ -69,6 +69,7 @@ impl Replica {
             return Err(Error::NoReplication(header));
         }
 
+        let emit = self.source.selection.filter(emit);
         read_file(&mut self.connection, emit).map_err(|error| match error {
             Error::Rdb(flin_rdb::Error::Io(error)) => broken(error),
             Error::Rdb(flin_rdb::Error::NotRdb | flin_rdb::Error::Version(_)) => {

@@ -40,10 +40,12 @@ pub(super) fn read_all(client: &mut Client, form: ReadMode, emit: Emit<'_>) -> R
         read_described(client, database, keys, form, emit)
     })?;
 
-    if !may_hide_keys(client)? {
+    // `DBSIZE` cannot tell how many hidden keys match a pattern.
+    if !client.endpoint.selection.patterns().is_empty() || !may_hide_keys(client)? {
         return Ok(());
     }
-    for (database, listed) in listed {
+    for database in client.databases()? {
+        let listed = listed.get(&database).copied().unwrap_or_default();
         let all = client.query(database, request!["DBSIZE"], reply::unsigned)?;
         if let hidden @ 1.. = all.saturating_sub(listed) {
             let what = format!("{hidden} keys of database {database} that the user may not see");
@@ -182,8 +184,10 @@ impl KeyReader<'_> {
         }
 
         // Plain reads serve the comparison, which has no use for a second report.
-        if self.form == ReadMode::Dump {
-            stream_extras::report(self.client, self.database, keys, self.emit)?;
+        let has_streams = keys.iter().any(|key| key.kind == "stream");
+        if self.form == ReadMode::Dump && has_streams && self.client.is_flin()? {
+            let source = &mut |requests: &[Request]| self.client.pipeline(self.database, requests);
+            stream_extras::report(source, self.database, keys, self.emit)?;
         }
         Ok(())
     }

@@ -7,12 +7,14 @@ use flin_rdb::{Event, request};
 use flin_resp::Value;
 
 use super::scan::{Description, Emit};
-use crate::client::Client;
 use crate::error::Result;
 use crate::monitor::key_name;
 
 /// The number of entries to ask for. Flin returns fewer if they are large.
 const PAGE_ENTRIES: u64 = 1_000;
+
+/// A function that sends requests to the database that holds the streams.
+type Source<'a> = &'a mut dyn FnMut(&[Request]) -> Result<Vec<Value>>;
 
 /// What a page of `T.FETCH` reveals about a stream.
 enum Page {
@@ -24,23 +26,19 @@ enum Page {
 
 /// Emits what a copy of the streams among `keys` lacks. The events belong to no key, because the
 /// rest of each stream is copied and compared.
-pub(super) fn report(
-    client: &mut Client,
+pub(crate) fn report(
+    source: Source<'_>,
     database: u64,
     keys: &[Description],
     emit: Emit<'_>,
 ) -> Result {
     let streams: Vec<_> = keys.iter().filter(|key| key.kind == "stream").collect();
-    if streams.is_empty() || !client.is_flin()? {
-        return Ok(());
-    }
-
     let mut requests = Vec::new();
     for stream in &streams {
         requests.push(request!["T.CONFIG", stream.name]);
         requests.push(fetch(&stream.name, "0".into()));
     }
-    let replies = client.pipeline(database, &requests)?;
+    let replies = source(&requests)?;
 
     for (stream, [limits, first_page]) in streams.iter().zip(replies.as_chunks().0) {
         let name = key_name(database, &stream.name);
@@ -52,7 +50,7 @@ pub(super) fn report(
 
         if let Value::Error(reason) = first_page {
             emit(Event::Unsupported(format!("the keys of entries, if they have any: {reason}")))?;
-        } else if has_keys(client, database, stream, first_page.clone())? {
+        } else if has_keys(source, stream, first_page.clone())? {
             let what = "only the keys of its entries, and any deletion markers";
             emit(Event::Unsupported(format!("{name}: {what}")))?;
         }
@@ -72,15 +70,11 @@ fn limits_in_use(limits: Value) -> Option<String> {
 }
 
 /// Reads a stream until it finds an entry with a key.
-fn has_keys(
-    client: &mut Client,
-    database: u64,
-    stream: &Description,
-    first: Value,
-) -> Result<bool> {
+fn has_keys(source: Source<'_>, stream: &Description, first: Value) -> Result<bool> {
     let mut page = parse_page(first).unwrap_or(Page::Empty);
     while let Page::EndsAt(last) = page {
-        page = client.query(database, fetch(&stream.name, last), parse_page)?;
+        let reply = source(&[fetch(&stream.name, last)])?.remove(0);
+        page = parse_page(reply).unwrap_or(Page::Empty);
     }
     Ok(matches!(page, Page::HasKeys))
 }

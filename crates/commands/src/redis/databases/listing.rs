@@ -33,8 +33,6 @@ const TAG_BITS: u32 = 12;
 const TAG_MAX: u64 = (1 << TAG_BITS) - 1;
 /// The tag of a scan that covers all partitions.
 const ALL_PARTITIONS: u64 = 0;
-/// The cursor that starts a scan of all partitions on port 6384. No generation has its tag.
-pub const FULL_SCAN_CURSOR: &str = "1";
 
 /// The maximum number of partitions that are read concurrently. The number starts at 1 and doubles
 /// as long as too few keys are found.
@@ -97,7 +95,7 @@ impl<P: Partitions> Listing<'_, P> {
             _ => return Ok((0, Vec::new())),
         };
 
-        let tag_bits = if self.partitions.generation().is_some() { TAG_BITS } else { 0 };
+        let tag_bits = if self.partitions.shard_version().is_some() { TAG_BITS } else { 0 };
         let (mut ahead, tag) = self.scanned_partitions(cursor);
         ahead.retain(|partition| *partition >= first);
 
@@ -133,9 +131,10 @@ impl<P: Partitions> Listing<'_, P> {
 
     /// Returns the partitions that the scan with `cursor` covers, and the tag for its next cursor.
     fn scanned_partitions(&self, cursor: u64) -> (Vec<PartitionId>, u64) {
-        if let Some(generation) = self.partitions.generation() {
-            let tag = 2 + generation % (TAG_MAX - 1);
-            if cursor == 0 || cursor & TAG_MAX == tag {
+        if let Some(shard) = self.partitions.shard_version() {
+            // A client with an outdated topology may not scan the new owners of the other slots.
+            let tag = 1 + shard.generation % TAG_MAX;
+            if (cursor == 0 && shard.is_known) || cursor & TAG_MAX == tag {
                 return (self.partitions.included(), tag);
             }
         }

@@ -10,11 +10,12 @@ use flin_data::operation::Kind;
 use flin_resp::Value;
 
 use self::listing::Listing;
-pub use self::listing::{FULL_SCAN_CURSOR, names};
+pub use self::listing::names;
 use self::partitions::InTransaction;
-pub use self::partitions::Partitions;
+pub use self::partitions::{Partitions, ShardVersion};
 pub(crate) use self::read_ahead::ScanReadAhead;
-use super::scan::{SCAN_COUNT, ScanOptions, parse_cursor};
+pub use super::scan::parse_cursor;
+use super::scan::{SCAN_COUNT, ScanOptions};
 use crate::arguments::integer;
 use crate::errors::static_error;
 use crate::procedure::{DatabaseAction, Filter};

@@ -39,6 +39,15 @@ impl Filter {
     }
 }
 
+/// Identifies the partitions for which a node answers a cluster client.
+#[derive(Clone, Copy, Debug)]
+pub struct ShardVersion {
+    /// A number that increases by one whenever the shard loses partitions.
+    pub generation: u64,
+    /// Whether the client's connection is known to have seen this generation.
+    pub is_known: bool,
+}
+
 /// Access to the partitions of a cluster.
 #[expect(async_fn_in_trait, reason = "only some of its futures are sent to other threads")]
 pub trait Partitions {
@@ -54,9 +63,9 @@ pub trait Partitions {
     /// Returns the partitions that the command should read, in ascending order.
     fn included(&self) -> Vec<PartitionId>;
 
-    /// Returns a number that increases by one whenever a partition stops being
-    /// [included](Partitions::included), or `None` if all partitions are always included.
-    fn generation(&self) -> Option<u64> {
+    /// Returns the version of the [included](Partitions::included) partitions, or `None` if all
+    /// partitions are always included.
+    fn shard_version(&self) -> Option<ShardVersion> {
         None
     }
 

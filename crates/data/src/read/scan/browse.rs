@@ -33,7 +33,7 @@ pub(super) fn page(view: &PartitionView<'_>, request: &Browse) -> ReadResult {
         && bytes < PAGE_BYTES_MAX
         && let Some(from) = next.take()
     {
-        scan(view, request, &from, &mut |name, record| {
+        scan(view, request.database, &request.prefix, &from, &mut |name, record| {
             (left, bytes) = (left - 1, bytes + name.len() + record.len());
             if let Some(folder) = folder_of(name, request) {
                 found.push((Bytes::copy_from_slice(folder), None));
@@ -69,10 +69,14 @@ pub(super) fn page(view: &PartitionView<'_>, request: &Browse) -> ReadResult {
     Ok(Reply::Array(vec![Reply::from_value(next), Reply::Array(rows.collect::<ReadResult<_>>()?)]))
 }
 
-/// Visits the names that match the request's prefix, along with their records, starting at `from`.
-fn scan(view: &PartitionView<'_>, request: &Browse, from: &Bytes, visit: Visit<'_>) -> Result<()> {
-    let database = request.database;
-    let prefix = &request.prefix;
+/// Visits the names that start with `prefix`, along with their records, starting at `from`.
+pub(super) fn scan(
+    view: &PartitionView<'_>,
+    database: Database,
+    prefix: &Bytes,
+    from: &Bytes,
+    visit: Visit<'_>,
+) -> Result<()> {
     let from = database.key(from);
     let to = prefix_end(&database.key(prefix));
     if to.as_ref().is_some_and(|to| from[..] >= to[..]) {

@@ -12,16 +12,12 @@ mod snapshot;
 use std::sync::Arc;
 use std::time::Duration;
 
-use flin_proto::admin::catalog_server::Catalog as CatalogRpc;
-use flin_proto::admin::{Backlog, GetBacklogRequest};
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep, timeout};
-use tonic::{Request, Response, Status};
 
 pub(super) use snapshot::{Row, Snapshot};
 
 use super::reader::Reader;
-use crate::api::auth::{HeaderError, Login};
 use scan::Inventory;
 
 /// The pause between two snapshots.
@@ -31,12 +27,10 @@ const FIRST_SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a snapshot is kept without demand. It is then dropped, so that the next viewer does not
 /// mistake it for current data.
 const AGE_MAX: Duration = Duration::from_secs(10);
-/// The maximum number of rows in a list returned over gRPC.
-const BACKLOG_ROWS_MAX: u32 = 1_000;
 
 /// The latest snapshot, and a signal that a new one is wanted.
 #[derive(Default)]
-pub(crate) struct Catalog {
+pub(super) struct Catalog {
     latest: watch::Sender<Arc<Snapshot>>,
     demand: Notify,
 }
@@ -75,18 +69,5 @@ impl Catalog {
             self.latest.send_replace(Arc::new(Snapshot::take(&reader, &inventory).await));
             sleep(REFRESH_INTERVAL).await;
         }
-    }
-}
-
-/// Implements the `flin.admin.v1.Catalog` service.
-#[tonic::async_trait]
-impl CatalogRpc for Catalog {
-    async fn get_backlog(
-        &self,
-        request: Request<GetBacklogRequest>,
-    ) -> Result<Response<Backlog>, Status> {
-        let login = request.extensions().get::<Login>().ok_or(HeaderError::Missing)?;
-        let count = request.get_ref().count.min(BACKLOG_ROWS_MAX) as usize;
-        Ok(Response::new(self.snapshot().await.backlog(login, count)))
     }
 }

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use flin_commands::arguments::integer;
 use flin_commands::{Mode, errors};
 use flin_groups::routing::requests::{Requests, Topology};
 use flin_proto::peer::{PortReply, PortRequest};
@@ -18,8 +19,8 @@ pub(super) const CLIENT_SUBCOMMANDS: [&str; 5] = ["kill", "list", "pause", "unbl
 /// The CLIENT LIST placeholder line for a node that did not reply. Parsers accept it, and it
 /// matches no client. The node's name is appended.
 const MISSING_LINE: &str = "id=0 addr=0.0.0.0:0 laddr=0.0.0.0:0 name= age=0 idle=0 flags=N db=0 \
-    sub=0 psub=0 ssub=0 multi=-1 cmd=NULL user= lib-name= lib-ver= resp=2 unordered=0 \
-    missing-node=";
+    sub=0 psub=0 ssub=0 multi=-1 omem=0 cmd=NULL user= lib-name= lib-ver= resp=2 unordered=0 \
+    tot-net-in=0 tot-net-out=0 tot-cmds=0 missing-node=";
 
 /// Lets `port` execute requests from other nodes for as long as it is open.
 pub(in crate::api::resp) fn serve_peers(port: &Arc<Port>) {
@@ -39,7 +40,7 @@ pub(super) fn reply(port: Arc<Port>, client_id: u64, rest: &[Bytes]) -> Deferred
             Err(error) => return error,
         };
 
-        // Cluster clients send CLIENT to every node themselves.
+        // Cluster clients send CLIENT and CONFIG to every node themselves.
         let is_local = port.options.mode == Mode::Redirect && request.subcommand != "idletime";
         if !is_local && !has_found_targets(&request, &replies) {
             for (node, reply) in port.options.broker.ask_ports(request.clone()).await {
@@ -74,6 +75,7 @@ fn execute(port: &Port, request: &PortRequest) -> Result<PortReply, Value> {
             let (time, words) = port.services.scripting().slow_function().unwrap_or_default();
             (reply.number, reply.words) = (time.as_millis() as u64, words);
         }
+        ("slow-threshold", [us]) => port.options.stats.slow_log.set_threshold_us(integer(us)?),
         ("list", filter) => reply.text = client::list(port, filter)?,
         ("pause", [ms, mode @ ..]) => client::pause(pause, ms, mode)?,
         ("unblock", [id, reason @ ..]) => reply.number = client::unblock(port, id, reason)?.into(),

@@ -1,23 +1,74 @@
 //! The CONFIG command, which exposes the node's settings under both their Flin and Redis names.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
-use flin_commands::{Mode, errors};
+use flin_commands::arguments::integer;
+use flin_commands::{Command, Mode, errors};
 use flin_data::database::Database;
 use flin_data::read::matches;
+use flin_groups::routing::requests::Topology;
 use flin_resp::Value;
 
+use super::local::Reply;
+use super::{all_nodes, pubsub};
 use crate::api::pubsub::event_filter;
 use crate::api::resp::diagnostics::slow_log;
-use crate::api::resp::{KEEPALIVE_IDLE, RespOptions};
+use crate::api::resp::{KEEPALIVE_IDLE, Port, RespOptions};
 
-/// Validates `CONFIG name arguments` for any subcommand except GET. Only `notify-keyspace-events`
-/// can be changed, and its new value is returned if the request sets it. Any other setting must
-/// already have the given value.
-pub(super) fn check_change<'a>(
+const SLOW_THRESHOLD: &str = "slowlog-log-slower-than";
+const INVALID_THRESHOLD: Value =
+    errors::static_error("ERR slowlog-log-slower-than must be a number of microseconds, or -1");
+
+/// The new values of the settings that can be changed while the nodes run.
+#[derive(Default)]
+struct Changes<'a> {
+    event_letters: Option<&'a Bytes>,
+    slow_threshold_us: Option<&'a Bytes>,
+}
+
+/// Executes `CONFIG name arguments` for any subcommand except GET.
+pub(super) fn change(
+    port: &Arc<Port>,
+    topology: &Arc<Topology>,
+    command: &'static Command,
+    name: &str,
+    arguments: &[Bytes],
+) -> Result<Reply, Value> {
+    let changes = check_change(&port.options, name, arguments)?;
+
+    let mut steps = Vec::new();
+    if let Some(letters) = changes.event_letters {
+        steps.push(pubsub::set_event_filter(port, topology.clone(), command, letters)?);
+    }
+    if let Some(threshold) = changes.slow_threshold_us {
+        steps.push(all_nodes::reply(
+            port.clone(),
+            0,
+            &["slow-threshold".into(), threshold.clone()],
+        ));
+    }
+    if steps.is_empty() {
+        return Ok(Reply::Now(Value::OK));
+    }
+
+    Ok(Reply::Later(Box::pin(async move {
+        for step in steps {
+            if let error @ Value::Error(_) = step.await {
+                return error;
+            }
+        }
+        Value::OK
+    })))
+}
+
+/// Returns the changes that a request asks for. Any other setting must already have the given
+/// value.
+fn check_change<'a>(
     options: &RespOptions,
     name: &str,
     arguments: &'a [Bytes],
-) -> Result<Option<&'a Bytes>, Value> {
+) -> Result<Changes<'a>, Value> {
     let unsupported = |what: &str, reason: &str| {
         Err(Value::error(format!("ERR CONFIG {what} is not supported: {reason}")))
     };
@@ -31,13 +82,20 @@ pub(super) fn check_change<'a>(
 
     let (pairs, []) = arguments.as_chunks::<2>() else { return Err(errors::SYNTAX) };
     let settings = settings(options);
-    let mut event_letters = None;
+    let mut changes = Changes::default();
     for pair in pairs {
         let [name, value] =
             pair.each_ref().map(|argument| String::from_utf8_lossy(argument).to_ascii_lowercase());
         let reason = match settings.iter().find(|(known, _)| *known == name) {
             _ if name == event_filter::NAME => {
-                event_letters = Some(&pair[1]);
+                changes.event_letters = Some(&pair[1]);
+                continue;
+            }
+            _ if name == SLOW_THRESHOLD => {
+                if !integer(&pair[1]).is_ok_and(|us| us >= -1) {
+                    return Err(INVALID_THRESHOLD);
+                }
+                changes.slow_threshold_us = Some(&pair[1]);
                 continue;
             }
             Some((_, current)) if matches_current_value(current, &value) => continue,
@@ -46,19 +104,19 @@ pub(super) fn check_change<'a>(
         };
         return unsupported("SET", &reason);
     }
-    Ok(event_letters)
+    Ok(changes)
 }
 
 fn settings(options: &RespOptions) -> Vec<(String, String)> {
     // If there is more than one database, StackExchange.Redis does not switch to cluster mode, even
     // though CLUSTER NODES succeeds.
     let databases = if options.mode == Mode::Proxy { Database::COUNT } else { 1 };
-    let slow_ms = options.stats.slow_log.threshold_ms();
+    let slow_us = options.stats.slow_log.threshold_us();
     let port_settings = [
         ("databases", databases.to_string()),
         (event_filter::NAME, options.broker.event_setting.get().to_string()),
-        ("latency-monitor-threshold", slow_ms.to_string()),
-        ("slowlog-log-slower-than", slow_ms.saturating_mul(1_000).to_string()),
+        ("latency-monitor-threshold", (slow_us / 1_000).to_string()),
+        (SLOW_THRESHOLD, slow_us.to_string()),
         ("slowlog-max-len", slow_log::ENTRIES_MAX.to_string()),
         ("tcp-keepalive", KEEPALIVE_IDLE.as_secs().to_string()),
         ("timeout", "0".to_owned()),
@@ -99,7 +157,9 @@ fn remedy(name: &str) -> String {
         "databases" | "proto-max-bulk-len" | "slowlog-max-len" | "tcp-keepalive" | "timeout" => {
             return "no setting changes that".to_owned();
         }
-        "latency-monitor-threshold" | "slowlog-log-slower-than" => "slowlog_threshold_ms",
+        "latency-monitor-threshold" | "slowlog_threshold_ms" => {
+            return format!("set {SLOW_THRESHOLD} instead");
+        }
         "maxclients" => "max_connections",
         "maxmemory" => "evict_above_bytes",
         "maxmemory-policy" => "eviction_policy, with evict_above_bytes,",

@@ -34,11 +34,12 @@ pub(super) fn slow_log(log: &SlowLog, user: &User, name: &str, arguments: &[Byte
 }
 
 fn slow_entry(user: &User, (id, entry): (u64, Entry)) -> Value {
+    let words = redacted_words(user, &entry.words, entry.detail.as_ref());
     Value::Array(vec![
         unsigned(id),
         unsigned(entry.unix_seconds),
-        Value::Integer(entry.duration.as_micros().try_into().unwrap_or(i64::MAX)),
-        Value::Array(redacted_words(user, &entry.words).into_iter().map(Value::Bulk).collect()),
+        Value::Integer(entry.duration_us.into()),
+        Value::Array(words.into_iter().map(Value::Bulk).collect()),
         Value::bulk(entry.peer.to_string()),
         Value::bulk(entry.client_name),
     ])
@@ -56,7 +57,7 @@ pub(super) fn latency(options: &RespOptions, name: &str, arguments: &[Bytes]) ->
     let is_named = arguments.is_empty() || arguments.iter().any(|event| event == EVENT);
     match (name, history.samples.back().copied().filter(|_| is_named)) {
         ("doctor", None) => Value::Verbatim(
-            format!("No request to this node took {} ms or longer.\n", log.threshold_ms()).into(),
+            "No request to this node took as long as slowlog-log-slower-than.\n".into(),
         ),
         ("doctor", Some([_, ms])) => {
             let times = format!("took {ms} ms, the slowest {} ms", history.longest_ms);
@@ -116,12 +117,12 @@ pub(super) fn hot_keys(
         _ => return Err(SYNTAX),
     };
 
-    let keys = options.stats.hot_keys.hottest(options.clock.monotonic_ms());
-    let visible = keys.into_iter().filter(|((_, key), _)| may_see_recorded_key(user, key));
-    let rows = visible.take(count).map(|((database, key), requests)| {
+    let keys = options.stats.activity.hot_keys(options.clock.monotonic_ms());
+    let visible = keys.into_iter().filter(|(key, _)| may_see_recorded_key(user, &key.text));
+    let rows = visible.take(count).map(|(key, requests)| {
         Value::map([
-            ("key", Value::bulk(key)),
-            ("db", Value::Integer(database.into())),
+            ("key", Value::Bulk(key.text)),
+            ("db", Value::Integer(key.database.into())),
             ("requests", unsigned(requests)),
         ])
     });

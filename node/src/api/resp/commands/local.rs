@@ -63,13 +63,7 @@ pub(in crate::api::resp) fn reply(
         "command" => table::answer(subcommand()?, rest),
         "config" => match subcommand()? {
             "get" => config::get(options, &rest[1..]),
-            name => match config::check_change(options, name, &rest[1..])? {
-                Some(letters) => {
-                    let reply = pubsub::set_event_filter(port, topology.clone(), command, letters)?;
-                    return Ok(Reply::Later(reply));
-                }
-                None => Value::OK,
-            },
+            name => return config::change(port, topology, command, name, &rest[1..]),
         },
         "discard" => session.transaction.discard(),
         "echo" => Value::Bulk(rest[0].clone()),

@@ -39,8 +39,12 @@ impl Connection<'_> {
         let mut first = 0;
         let mut sent = 0;
         let replies = loop {
-            let stream = self.stream.tcp();
-            let client = &ConnectedClient { port: self.port, stream, session: &self.session };
+            let client = &ConnectedClient {
+                port: self.port,
+                stream: self.stream.tcp(),
+                session: &self.session,
+                known_shard_generation: self.known_shard.seen,
+            };
             let replies = pipeline.run(&reservation, client).await;
             if !pipeline.is_paused() {
                 break replies;
@@ -73,14 +77,7 @@ impl Connection<'_> {
         let mut receivers = self.publish().await.into_iter().peekable();
         self.session.stale_reads.note_replies();
 
-        let elapsed = began.elapsed();
-        let duration = (!may_block).then_some(elapsed);
-        if let Some(declined) = pipeline.declined() {
-            self.sampler.forget_from(declined);
-        }
-        self.sampler.finish(&self.port.options, &self.session.info, duration);
-        let latency = Latency::new(elapsed);
-
+        let latency = Latency::new(began.elapsed());
         for (index, mut reply) in (first..).zip(replies) {
             let after_exec =
                 if index + 1 == requests { mem::take(&mut self.after_exec) } else { Vec::new() };
@@ -122,6 +119,7 @@ impl Connection<'_> {
         let is_error = reply.error().inspect(|text| stats.record_error_reply(text)).is_some();
         if let Some(position) = reply.command {
             stats.called(position, is_error, latency);
+            self.session.info.commands.add(1);
         }
 
         let is_muted = self.muted.binary_search(&index).is_ok();

@@ -5,7 +5,7 @@
 
 use bytes::Bytes;
 use flin_commands::errors::static_error;
-use flin_commands::redis::databases::FULL_SCAN_CURSOR;
+use flin_commands::redis::databases::parse_cursor;
 use flin_commands::{Command, Mode};
 use flin_data::slot::slot_of;
 use flin_groups::routing::requests::{RequestError, Topology};
@@ -23,7 +23,7 @@ const SLOTS_HAVE_MOVED: Value = static_error(
 /// What a connection's client knows about this node's shard, as generations of the shard.
 pub(super) struct KnownShard {
     /// The generation in which the connection was opened, or last asked for the topology.
-    seen: u64,
+    pub(super) seen: u64,
     /// The generation in which the client was last told that slots have moved.
     announced: u64,
 }
@@ -35,13 +35,12 @@ impl KnownShard {
 }
 
 impl Connection<'_> {
-    /// Checks a request that may be based on an outdated topology. Returns its error, or widens it
-    /// if it starts a scan.
+    /// Checks a request that may be based on an outdated topology. Returns its error, if any.
     pub(super) fn check_shard(
         &mut self,
         topology: &Topology,
         command: &Command,
-        arguments: &mut [Bytes],
+        arguments: &[Bytes],
     ) -> Option<Value> {
         if self.port.options.mode == Mode::Proxy || self.session.transaction.is_open() {
             return None;
@@ -55,24 +54,15 @@ impl Connection<'_> {
             return None;
         }
 
-        // A scan that is under way notices the move by its cursor.
         let name = command.innermost(arguments)?.name;
-        let starts_scan = name == "scan" && arguments[1] == "0";
         if matches!(name, "nodes" | "shards" | "slots") {
             self.known_shard = KnownShard::new(topology);
         }
-        if !starts_scan && !matches!(name, "dbsize" | "keys") {
-            return None;
-        }
 
-        // The client may refresh its topology on another connection, so it is only told once. Some
-        // libraries do not refresh it at all, so their scans must cover the other shards too.
-        if self.known_shard.announced != generation {
+        // The client may refresh its topology on another connection, so it is only told once.
+        if starts_listing(name, arguments) && self.known_shard.announced != generation {
             self.known_shard.announced = generation;
             return Some(SLOTS_HAVE_MOVED);
-        }
-        if starts_scan {
-            arguments[1] = FULL_SCAN_CURSOR.into();
         }
         None
     }
@@ -85,6 +75,18 @@ impl Connection<'_> {
         self.session.stale_reads.is_allowed
             && self.port.options.mode == Mode::Redirect
             && self.session.info.labels().library.is_empty()
+    }
+}
+
+/// Returns whether a request starts to list or count the keys of this node's shard.
+fn starts_listing(name: &str, arguments: &[Bytes]) -> bool {
+    match (name, &arguments[1..]) {
+        ("dbsize" | "keys", _) => true,
+        // A scan that is under way notices a move by its cursor.
+        ("scan", [cursor, ..]) => parse_cursor(cursor).is_ok_and(|cursor| cursor == 0),
+        // The other sections are for monitoring, which must not fail because slots have moved.
+        ("info", [section]) => section.eq_ignore_ascii_case(b"keyspace"),
+        _ => false,
     }
 }
 

@@ -6,15 +6,18 @@ use std::mem;
 use bytes::Bytes;
 use flin_commands::errors::{self, NOAUTH};
 use flin_commands::{Call, Command, CommandCategory, Exec, Flag, Step};
+use flin_dispatch::Executed;
 use flin_dispatch::client_memory::MemoryReservation;
 use flin_dispatch::pipeline::Pipeline;
 use flin_resp::Value;
 
 use super::postponed::Request;
 use super::{Connection, Flow};
+use crate::api::auth::{DEFAULT_USER, Login};
 use crate::api::resp::clients::Blocking;
 use crate::api::resp::commands::local::{self, Reply};
 use crate::api::resp::commands::{DeferredReply, server};
+use crate::api::resp::diagnostics::observer::Observer;
 use crate::api::resp::role::pubsub_rejection;
 use crate::api::resp::session::{ReplyMode, is_unordered};
 use crate::api::resp::transaction::QueuedRequests;
@@ -101,11 +104,6 @@ impl Connection<'_> {
         }
 
         let command = command.expect("unknown commands were rejected above");
-        self.sampler.request(pipeline.len(), command, arguments);
-        if !request.is_repeated {
-            self.sampler.sample_keys(&self.port.options, self.session.database, command, arguments);
-        }
-
         if is_queued {
             let reply = self.session.transaction.queue(arguments);
             self.session.update_labels();
@@ -116,10 +114,22 @@ impl Connection<'_> {
         if let Some(flow) = self.handle_if_local(pipeline, position, command, arguments) {
             if flow != Flow::Barrier {
                 self.feed_monitors(command, arguments);
+                self.observe_local(command, arguments);
             }
             return flow;
         }
         self.add_call(pipeline, position, command, request)
+    }
+
+    /// Counts a command that this node answers itself. Such commands are not timed. `EXEC` is
+    /// counted when it has run.
+    fn observe_local(&self, command: &'static Command, arguments: &[Bytes]) {
+        if command.name != "exec" {
+            let user = self.session.login.as_ref().map_or(DEFAULT_USER, Login::name);
+            let observer =
+                Observer { options: &self.port.options, client: &self.session.info, user };
+            observer.observe(Executed::Command(command, self.session.database, arguments), 0);
+        }
     }
 
     /// Adds an authorized command on keys to the pipeline.
@@ -151,13 +161,11 @@ impl Connection<'_> {
             self.feed_monitors(command, &call.arguments);
         }
 
-        pipeline.forwards_reads = self.needs_current_reads();
-        let stale_reads = self.note_request(command, &call.arguments, pipeline.topology())
-            && !pipeline.forwards_reads;
+        let read_mode = self.note_request(command, &call.arguments, pipeline.topology());
         let may_be_attempt = command.has(Flag::Blocking) && !would_wait;
         let may_repeat = may_be_attempt || pipeline.first_attempt().is_some();
         let copy = may_repeat.then(|| call.arguments.clone());
-        pipeline.push_call(position, self.session.protocol, call, stale_reads);
+        pipeline.push_call(position, self.session.protocol, call, read_mode);
         if let Some(arguments) = copy
             && pipeline.first_attempt().is_some()
         {

@@ -51,8 +51,13 @@ impl Connection<'_> {
         self.input.reserve(bytes as usize);
         // Errors can be ignored, because the next read will find the connection closed.
         if let Some(Ok(received)) = self.stream.read_buf(&mut self.input).now_or_never() {
-            self.port.options.stats.input_bytes.inc_by(received as u64);
+            self.count_input(received);
         }
+    }
+
+    pub(super) fn count_input(&self, bytes: usize) {
+        self.port.options.stats.input_bytes.inc_by(bytes as u64);
+        self.session.info.input_bytes.add(bytes as u64);
     }
 
     /// Frees a large input buffer, unless it still holds part of an incomplete request.

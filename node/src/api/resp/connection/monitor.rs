@@ -1,5 +1,7 @@
 //! A connection's side of MONITOR, both as a monitor and as a source of monitored requests.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use flin_commands::{Command, errors};
 use flin_dispatch::pipeline::Pipeline;
@@ -18,7 +20,10 @@ impl Connection<'_> {
             return pipeline.push_reply(position, session.protocol, denial);
         }
 
-        session.monitor.get_or_insert_with(|| Monitor::new(session.info.id, &self.port.options));
+        let monitor = session
+            .monitor
+            .get_or_insert_with(|| Monitor::new(session.info.id, &self.port.options));
+        session.info.labels().inboxes[1] = Some(Arc::downgrade(&monitor.inbox));
         session.install_inbox_filters();
         session.info.labels().is_monitor = true;
 

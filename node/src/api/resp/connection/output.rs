@@ -1,6 +1,7 @@
 //! Writes to a client that may be slow to read.
 
 use std::io;
+use std::sync::atomic::Ordering::Relaxed;
 
 use bytes::{Buf, BytesMut};
 use flin_dispatch::client_memory::progress_timeout;
@@ -37,6 +38,7 @@ impl Connection<'_> {
             self.output = BytesMut::new();
         }
         self.port.options.stats.output_bytes.inc_by(sent as u64);
+        self.session.info.output_bytes.add(sent as u64);
         Ok(sent)
     }
 
@@ -51,6 +53,7 @@ impl Connection<'_> {
         let mut reads_ahead = true;
 
         while self.has_unsent() {
+            self.session.info.unsent_bytes.store(self.output.len(), Relaxed);
             let began = Instant::now();
             let input_bytes = self.reservation.bytes().max(self.input.len() as u64);
             reads_ahead = reads_ahead
@@ -68,11 +71,13 @@ impl Connection<'_> {
                 }
                 received = reader.read_buf(&mut self.input), if reads_ahead => match received? {
                     0 => reads_ahead = false,
-                    received => _ = self.port.options.stats.input_bytes.inc_by(received as u64),
+                    received => self.count_input(received),
                 },
             }
             progress_timeout.waited(began.elapsed());
         }
+
+        self.session.info.unsent_bytes.store(0, Relaxed);
         Ok(())
     }
 }

@@ -92,8 +92,7 @@ impl Connection<'_> {
             self.output.unsplit(messages);
         }
 
-        session.info.labels().subscriptions = subscriber.counts();
-        session.subscriber.take_if(|subscriber| subscriber.counts() == [0; 3]);
+        session.update_subscriptions();
         Flow::Continue
     }
 
@@ -158,8 +157,7 @@ impl Connection<'_> {
         for notice in notices {
             notice.encode(session.protocol, &mut self.output);
         }
-        session.info.labels().subscriptions = subscriber.counts();
-        session.subscriber.take_if(|subscriber| subscriber.counts() == [0; 3]);
+        session.update_subscriptions();
         self.port.options.broker.send(&BrokerRequest::default());
     }
 }

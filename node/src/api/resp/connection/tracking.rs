@@ -2,22 +2,20 @@
 
 use bytes::Bytes;
 use flin_commands::{Command, Mode};
-use flin_dispatch::pipeline::Pipeline;
+use flin_dispatch::pipeline::{Pipeline, ReadMode};
 use flin_groups::routing::requests::Topology;
 use flin_resp::Protocol;
 
 use super::Connection;
 
 impl Connection<'_> {
-    /// Records a request before it is executed, and returns whether a follower may execute it. That
-    /// is never allowed for a caching client, which could otherwise cache a stale value after its
-    /// invalidation has already been sent.
+    /// Records a request before it is executed, and returns where it may run if it only reads.
     pub(super) fn note_request(
         &mut self,
         command: &Command,
         arguments: &[Bytes],
         topology: &Topology,
-    ) -> bool {
+    ) -> ReadMode {
         // Port 6384 also forwards requests for keys that belong to a key family.
         let has_family = |key: &Bytes| topology.partitioner.has_family(key);
         let mode = match self.port.options.mode {
@@ -25,10 +23,20 @@ impl Connection<'_> {
             mode => mode,
         };
 
-        let may_be_stale = self.session.stale_reads.admits(command, mode);
-        let Some(tracking) = &mut self.session.tracking else { return may_be_stale };
-        tracking.track(command, arguments);
-        false
+        let mut may_be_stale = self.session.stale_reads.admits(command, mode);
+        if let Some(tracking) = &mut self.session.tracking {
+            tracking.track(command, arguments);
+            // The client could cache a stale value after its invalidation has been sent.
+            may_be_stale = false;
+        }
+
+        if self.needs_current_reads() {
+            ReadMode::Forwarded
+        } else if may_be_stale {
+            ReadMode::Stale
+        } else {
+            ReadMode::Leader
+        }
     }
 
     /// Updates the session after a request was processed. Returns whether the request's reply is

@@ -12,14 +12,18 @@ pub(crate) fn may_see_recorded_key(user: &User, name: &[u8]) -> bool {
     if name.len() < NAME_BYTES_MAX { user.sees_key(name) } else { user.sees_all_under(name) }
 }
 
-/// Returns the words of a slow log entry, with the key redacted unless `user` may see it.
-pub(crate) fn redacted_words(user: &User, words: &[Bytes]) -> Vec<Bytes> {
+/// Returns the words of a slow log entry, with the key redacted unless `user` may see it. The
+/// entry's `detail` follows the command.
+pub(crate) fn redacted_words(user: &User, words: &[Bytes], detail: Option<&Bytes>) -> Vec<Bytes> {
     let mut words = words.to_vec();
     if let [command, key, ..] = words.as_mut_slice()
         && Command::find(command).is_none_or(|command| command.keys != Keys::None)
         && !may_see_recorded_key(user, key)
     {
         *key = Bytes::from_static(b"(redacted)");
+    }
+    if let Some(detail) = detail {
+        words.insert(words.len().min(1), detail.clone());
     }
     words
 }

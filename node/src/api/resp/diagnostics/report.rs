@@ -1,6 +1,7 @@
-//! Reports this node's slow log, hot keys and clients to the console, which may run on any node.
+//! Reports this node's slow log, activity and clients to the console, which may run on any node.
 
-use flin_proto::peer::{DiagnoseRequest, Diagnostics, HotKey, SlowRequest};
+use flin_proto::admin::Grouping;
+use flin_proto::peer::{ActivityRate, DiagnoseRequest, Diagnostics, HotKey, SlowRequest};
 
 use crate::api::resp::stats::Stats;
 
@@ -14,15 +15,31 @@ pub(crate) fn diagnose(stats: &Stats, request: &DiagnoseRequest, now_ms: u64) ->
     let mut diagnostics = Diagnostics::default();
     diagnostics.slow_log.extend(stats.slow_log.entries().iter().map(|(_, entry)| SlowRequest {
         unix_seconds: entry.unix_seconds,
-        duration_us: entry.duration.as_micros().try_into().unwrap_or(u64::MAX),
+        duration_us: entry.duration_us.into(),
         words: entry.words.clone(),
+        detail: entry.detail.clone(),
+        user: entry.user.clone(),
         address: entry.peer.to_string(),
         client_name: entry.client_name.clone(),
     }));
 
-    for ((database, key), requests) in stats.hot_keys.hottest(now_ms).into_iter().take(HOT_KEYS_MAX)
-    {
-        diagnostics.hot_keys.push(HotKey { database: database.into(), key: key.into(), requests });
+    for (key, requests) in stats.activity.hot_keys(now_ms).into_iter().take(HOT_KEYS_MAX) {
+        diagnostics.hot_keys.push(HotKey {
+            database: key.database.into(),
+            key: key.text,
+            requests,
+        });
+    }
+
+    if let Some(Ok(by)) = request.activity.map(Grouping::try_from) {
+        for (name, totals) in stats.activity.rates(by, now_ms) {
+            diagnostics.activity.push(ActivityRate {
+                database: name.database.into(),
+                name: name.text,
+                requests_per_second: totals.requests,
+                busy_us_per_second: totals.busy_us,
+            });
+        }
     }
 
     let clients = if request.clients_max > 0 { stats.clients() } else { Vec::new() };

@@ -1,10 +1,9 @@
-//! A node's most recent slow pipelines, for SLOWLOG and LATENCY.
+//! A node's most recent slow requests, for SLOWLOG and LATENCY.
 
 use std::collections::VecDeque;
 use std::net::SocketAddr;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicI64, AtomicU64, Ordering::Relaxed};
 use std::sync::{Mutex, MutexGuard};
-use std::time::Duration;
 
 use bytes::Bytes;
 use flin_storage::mutex::lock;
@@ -16,13 +15,14 @@ const SAMPLES_MAX: usize = 160;
 /// The slow log, newest entry first.
 #[derive(Debug, Default)]
 pub(crate) struct SlowLog {
-    threshold_ms: AtomicU64,
+    /// The time from which a request is logged. A negative value turns the log off.
+    threshold_us: AtomicI64,
     next_id: AtomicU64,
     entries: Mutex<VecDeque<(u64, Entry)>>,
     history: Mutex<History>,
 }
 
-/// A time series of slow pipelines.
+/// A time series of slow requests.
 #[derive(Debug, Default)]
 pub(crate) struct History {
     /// Pairs of a Unix time in seconds and the longest duration in that second in milliseconds,
@@ -49,32 +49,35 @@ impl History {
 #[derive(Clone, Debug)]
 pub(crate) struct Entry {
     pub(crate) unix_seconds: u64,
-    pub(crate) duration: Duration,
+    pub(crate) duration_us: u32,
     /// The command, its first key, and notes on how much was omitted.
     pub(crate) words: Vec<Bytes>,
+    /// The request's subcommand, the digest of its script, or the name of its function.
+    pub(crate) detail: Option<Bytes>,
     pub(crate) peer: SocketAddr,
     pub(crate) client_name: String,
+    pub(crate) user: String,
 }
 
 impl SlowLog {
-    pub(crate) fn set_threshold_ms(&self, threshold_ms: u64) {
-        self.threshold_ms.store(threshold_ms, Relaxed);
+    pub(crate) fn set_threshold_us(&self, threshold_us: i64) {
+        self.threshold_us.store(threshold_us, Relaxed);
     }
 
-    pub(crate) fn threshold_ms(&self) -> u64 {
-        self.threshold_ms.load(Relaxed)
+    pub(crate) fn threshold_us(&self) -> i64 {
+        self.threshold_us.load(Relaxed)
     }
 
     pub(crate) fn history(&self) -> MutexGuard<'_, History> {
         lock(&self.history)
     }
 
-    pub(super) fn is_slow(&self, duration: Duration) -> bool {
-        duration >= Duration::from_millis(self.threshold_ms())
+    pub(super) fn is_slow(&self, duration_us: u32) -> bool {
+        (0..=duration_us.into()).contains(&self.threshold_us())
     }
 
     pub(super) fn push(&self, entry: Entry) {
-        self.history().push(entry.unix_seconds, entry.duration.as_millis() as u64);
+        self.history().push(entry.unix_seconds, u64::from(entry.duration_us) / 1_000);
         let mut entries = self.entries();
         entries.truncate(ENTRIES_MAX - 1);
         entries.push_front((self.next_id.fetch_add(1, Relaxed), entry));

@@ -71,8 +71,9 @@ async fn every_method_checks_its_caller() {
     // These methods are allowed because an empty request does not name any key.
     assert_eq!(
         allowed_methods(&channel).await,
-        "Admin/GetCluster Admin/GetNode Admin/ListPartitions Catalog/GetBacklog Keys/Batch \
-         Keys/Delete Keys/GetMany Keys/Scan Keys/Transaction Queues/List Streams/ListTopics"
+        "Admin/GetCluster Admin/GetNode Admin/ListPartitions Catalog/GetBacklog \
+         Catalog/GetUsage Keys/Batch Keys/Delete Keys/GetMany Keys/Scan Keys/Transaction \
+         Queues/List Streams/ListTopics"
     );
 
     set_user(&mut admin, "ada role:read allkeys -cluster -scan").await;

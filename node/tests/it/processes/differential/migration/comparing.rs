@@ -224,7 +224,8 @@ async fn write_to_a_key_that_was_already_read_fails_the_export_to_a_file() {
 
     let source = flin.endpoint.clone();
     let path = directory.path().join("dump.rdb");
-    let file = FileTarget { path, flavor: Flavor::Any, replace: false, compare: true };
+    let selection = Selection::default();
+    let file = FileTarget { path, flavor: Flavor::Any, replace: false, compare: true, selection };
     let export = tokio::task::spawn_blocking(move || export_file(&source, &file, &monitor));
     let result = export.await.unwrap();
     assert!(matches!(result, Err(Error::ChangedDuringExport)), "{result:?}");

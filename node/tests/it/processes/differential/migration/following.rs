@@ -60,23 +60,33 @@ async fn redis_8_is_followed_with_its_released_entries_but_without_its_arrays() 
 
 #[tokio::test]
 #[ignore = "needs a Redis server"]
-async fn only_the_source_expires_keys_until_the_cut_over() {
+async fn key_that_the_source_extends_in_time_is_not_lost() {
     let (mut redis, mut flin) = tokio::join!(Server::redis(""), Server::flin());
     redis.run("SET old v EX 9000").await;
     let proxy = Proxy::to(flin.endpoint.address.clone()).await;
     let endpoint = Endpoint { address: proxy.address(), ..flin.endpoint.clone() };
     let migration = Migration::follow(&redis, Target { endpoint, ..flin.target() }).await;
+    assert_eq!(flin.run("PEXPIRETIME old").await, redis.run("PEXPIRETIME old").await);
     proxy.set_paused(true);
 
-    // Time does not advance within a script, so the session survives on the source. Its first
-    // expiry time has already passed by the time Flin receives it.
-    let script = "redis.call('set','session','v','px',1);redis.call('expire','session',9000)";
-    redis.run(&format!("EVAL {script} 0 | SET brief v PX 2")).await;
+    // Time does not advance within a script, so the keys survive on the source. Their first expiry
+    // times have already passed by the time Flin receives them.
+    for calls in [
+        "set,session,v,px,1 expire,session,9000",
+        "set,count,5,px,1 incr,count persist,count",
+        "rpush,list,a pexpire,list,1 rename,list,moved rpush,moved,b persist,moved",
+        "sadd,set,a pexpire,set,1 sunionstore,union,set",
+    ] {
+        let call = |words: &str| format!("redis.call('{}');", words.replace(',', "','"));
+        redis.run(&format!("EVAL {} 0", calls.split(' ').map(call).collect::<String>())).await;
+    }
+    redis.run("SET brief v PX 2").await;
     redis.wait_for("EXISTS brief", "0").await;
     proxy.set_paused(false);
     migration.cut_over().await;
 
-    for read in ["PEXPIRETIME old", "PEXPIRETIME session", "EXISTS brief"] {
+    let reads = ["PEXPIRETIME session", "GET count", "LRANGE moved 0 -1", "SMEMBERS union"];
+    for read in reads.into_iter().chain(["EXISTS brief"]) {
         assert_eq!(flin.run(read).await, redis.run(read).await, "{read}");
     }
 }
@@ -97,7 +107,6 @@ async fn field_that_the_source_extends_in_time_is_not_lost() {
     redis.wait_for("EXISTS brief", "0").await;
     proxy.set_paused(false);
     flin.wait_for("HGET cart f", "Bulk").await;
-    assert_eq!(migration.monitor.progress().stale_keys, 0);
 
     migration.cut_over().await;
     for read in ["HPEXPIRETIME old FIELDS 1 f", "HPEXPIRETIME cart FIELDS 1 f", "EXISTS brief"] {

@@ -5,6 +5,7 @@ mod boundaries;
 mod comparing;
 mod copying;
 mod following;
+mod selecting;
 mod sources;
 mod writes;
 
@@ -14,8 +15,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use flin_migrate::{
-    Endpoint, Error, FileTarget, Flavor, Method, Monitor, Stage, Target, copy_server, export_file,
-    import_file,
+    Endpoint, Error, FileTarget, Flavor, Method, Monitor, Selection, Stage, Target, copy_server,
+    export_file, import_file,
 };
 use flin_rdb::commands::reply;
 use flin_resp::Value;
@@ -103,9 +104,14 @@ impl Server {
 
     async fn at(address: String, process: Box<dyn Send>) -> Self {
         let connection = Connection::tcp(&address).await;
-        let connector = Connector::plain();
-        let reconnect_delay = Duration::ZERO;
-        let endpoint = Endpoint { address, user: None, password: None, connector, reconnect_delay };
+        let endpoint = Endpoint {
+            address,
+            user: None,
+            password: None,
+            connector: Connector::plain(),
+            reconnect_delay: Duration::ZERO,
+            selection: Selection::default(),
+        };
         Self { endpoint, connection, _process: process }
     }
 
@@ -231,7 +237,9 @@ impl Migration {
     }
 
     fn export(flin: &Server, dir: &Path, flavor: Flavor, replace: bool) -> Self {
-        let file = FileTarget { path: dir.join("dump.rdb"), flavor, replace, compare: true };
+        let path = dir.join("dump.rdb");
+        let selection = flin.endpoint.selection.clone();
+        let file = FileTarget { path, flavor, replace, compare: true, selection };
         let source = flin.endpoint.clone();
         Self::start(move |monitor| export_file(&source, &file, monitor))
     }
