@@ -7,12 +7,6 @@ on:
 permissions:
   contents: read
 
-defaults:
-  run:
-    # Run as root, so that `cargo xtask` can install missing packages and tests can create networks
-    # and disks.
-    shell: sudo --preserve-env --preserve-env=PATH,HOME bash -e {0}
-
 jobs:
   test:
     uses: ./.github/workflows/nightly.yml
@@ -22,6 +16,8 @@ jobs:
   package:
     needs: test
     runs-on: ubuntu-24.04
+    # Binaries run only on systems whose C library is at least as new as that of their build.
+    container: rust:1.95-bookworm
     timeout-minutes: 120
     permissions:
       contents: write
@@ -43,4 +39,5 @@ jobs:
           fail_on_unmatched_files: true
           files: |
             target/dist/*.tgz
+            target/dist/bin/*
             target/dist/sbom/*

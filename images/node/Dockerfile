@@ -19,11 +19,13 @@ RUN --mount=type=cache,target=/usr/local/cargo/registry --mount=type=cache,targe
 
 FROM debian:bookworm-slim
 RUN apt-get update && apt-get install -y --no-install-recommends ca-certificates libstdc++6 && rm -rf /var/lib/apt/lists/* \
-    && groupadd --gid 65532 flin && useradd --uid 65532 --gid 65532 --no-create-home --shell /usr/sbin/nologin flin
+    && groupadd --gid 65532 flin && useradd --uid 65532 --gid 65532 --no-create-home --shell /usr/sbin/nologin flin \
+    && install --directory --mode 1777 /var/lib/flin
 COPY --from=build /flin-node /usr/local/bin/flin-node
 # The CLI, for administration: kubectl exec demo-0 -- flin cluster status
 COPY --from=build /flin /usr/local/bin/flin
 USER 65532:65532
-EXPOSE 6380 6381 6382 6383 6384
+VOLUME /var/lib/flin
+EXPOSE 6380 6381 6382 6384
 ENTRYPOINT ["/usr/local/bin/flin-node"]
-CMD ["server"]
+CMD ["standalone"]

@@ -5,11 +5,12 @@
 //! the archive depends on the current time or the host, so identical content yields an identical
 //! image ID.
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
 use serde::Serialize;
-use serde_json::{Value, json};
+use serde_json::{Map, Value, json};
 use sha2::{Digest, Sha256};
 
 use crate::architecture::Architecture;
@@ -40,7 +41,12 @@ pub(crate) struct Config {
     pub(crate) user: String,
     #[serde(skip_serializing_if = "String::is_empty")]
     pub(crate) stop_signal: String,
-    pub(crate) labels: std::collections::BTreeMap<String, String>,
+    /// A set of directories. Docker writes a set as an object whose values are empty objects.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) volumes: BTreeMap<String, Map<String, Value>>,
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) exposed_ports: BTreeMap<String, Map<String, Value>>,
+    pub(crate) labels: BTreeMap<String, String>,
 }
 
 impl Config {
@@ -57,15 +63,20 @@ impl Config {
 /// Packs the directory `root` into a layer. The files are owned by root, sorted by name and have no
 /// timestamps.
 pub(crate) fn layer(root: &Path, file: &Path) -> Result<()> {
-    tar(root, file, &["--owner=0", "--group=0"])
+    tar(root, &["."], file, &["--owner=0", "--group=0"])
 }
 
 /// Packs a layer like [`layer`], but preserves file ownership.
 pub(crate) fn layer_with_owners(root: &Path, file: &Path) -> Result<()> {
-    tar(root, file, &[])
+    tar(root, &["."], file, &[])
 }
 
-fn tar(root: &Path, file: &Path, more: &[&str]) -> Result<()> {
+/// Packs the files with these `names` in the directory `root` like [`layer`], and compresses them.
+pub(crate) fn compress(root: &Path, names: &[&str], file: &Path) -> Result<()> {
+    tar(root, names, file, &["--owner=0", "--group=0", "--mode=go=rX", "--gzip"])
+}
+
+fn tar(root: &Path, names: &[&str], file: &Path, more: &[&str]) -> Result<()> {
     run("tar")
         .args(["--sort=name", "--mtime=@0", "--numeric-owner"])
         .args(more)
@@ -73,7 +84,7 @@ fn tar(root: &Path, file: &Path, more: &[&str]) -> Result<()> {
         .arg(root)
         .arg("-cf")
         .arg(file)
-        .arg(".")
+        .args(names)
         .quiet()
 }
 

@@ -9,6 +9,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
+use serde_json::Map;
 
 use crate::architecture::Architecture;
 use crate::archive::{self, Config, Image};
@@ -27,6 +28,9 @@ const LABEL: &str = "flin.io/made-from";
 /// The directory that holds an image's binaries. It is on the image's `PATH`.
 const PROGRAMS_DIR: &str = "/usr/local/bin";
 
+/// A node's default data directory.
+const DATA_DIR: &str = "/var/lib/flin";
+
 /// The bundle of public CA certificates, which backups use to verify an object store.
 const CA_BUNDLE: &str = "/etc/ssl/certs/ca-certificates.crt";
 
@@ -37,15 +41,24 @@ pub(crate) struct Program {
     command: &'static [&'static str],
     /// Additional binaries that the image contains for use with `kubectl exec`.
     beside: &'static [&'static str],
+    /// The directories whose contents outlive a container.
+    volumes: &'static [&'static str],
+    ports: &'static [&'static str],
 }
 
 /// The Flin node.
-pub(crate) const NODE: Program =
-    Program { name: "flin-node", command: &["server"], beside: &["flin"] };
+pub(crate) const NODE: Program = Program {
+    name: "flin-node",
+    command: &["standalone"],
+    beside: &["flin"],
+    volumes: &[DATA_DIR],
+    ports: &["6380/tcp", "6381/tcp", "6382/tcp", "6384/tcp"],
+};
 /// The operator.
-pub(crate) const OPERATOR: Program = Program { name: "flin-operator", command: &[], beside: &[] };
+pub(crate) const OPERATOR: Program =
+    Program { name: "flin-operator", command: &[], beside: &[], volumes: &[], ports: &[] };
 /// The binary that end-to-end tests and benchmarks run inside the cluster.
-pub(crate) const E2E: Program = Program { name: "flin-e2e", command: &[], beside: &[] };
+pub(crate) const E2E: Program = Program { name: "flin-e2e", ..OPERATOR };
 
 impl Program {
     /// Returns the image name, tagged with the workspace version.
@@ -61,7 +74,15 @@ impl Program {
     /// Returns the image's runtime configuration.
     pub(crate) fn config(&self) -> Config {
         let cmd = self.command.iter().map(|&word| word.to_owned()).collect();
-        Config { user: USER.to_owned(), cmd, ..config_for_binary(self.name) }
+        let set =
+            |names: &[&str]| names.iter().map(|&name| (name.to_owned(), Map::new())).collect();
+        Config {
+            user: USER.to_owned(),
+            cmd,
+            volumes: set(self.volumes),
+            exposed_ports: set(self.ports),
+            ..config_for_binary(self.name)
+        }
     }
 
     /// Returns a copy whose image contains no additional binaries.
@@ -158,15 +179,18 @@ pub(crate) fn layer(
     Ok(layer)
 }
 
-/// Creates the files that every image contains: a temporary directory, the trusted CA certificates,
-/// and the files that the C library reads.
+/// Creates the files that every image contains: directories that any user may write, the trusted CA
+/// certificates, and the files that the C library reads.
 fn create_base_files(root: &Path) -> Result<()> {
     let etc = root.join("etc");
-    let tmp = root.join("tmp");
-    for dir in [&etc.join("ssl/certs"), &tmp, &path_under_root(root, PROGRAMS_DIR)] {
+    for dir in [etc.join("ssl/certs"), path_under_root(root, PROGRAMS_DIR)] {
         std::fs::create_dir_all(dir)?;
     }
-    std::fs::set_permissions(tmp, std::fs::Permissions::from_mode(0o1777))?;
+    for dir in ["/tmp", DATA_DIR].map(|dir| path_under_root(root, dir)) {
+        std::fs::create_dir_all(&dir)?;
+        std::fs::set_permissions(dir, std::fs::Permissions::from_mode(0o1777))?;
+    }
+
     std::fs::write(etc.join("passwd"), "root:x:0:0::/:/none\nflin:x:65532:65532::/:/none\n")?;
     std::fs::write(etc.join("group"), "root:x:0:\nflin:x:65532:\n")?;
     std::fs::write(etc.join("nsswitch.conf"), "hosts: files dns\n")?;

@@ -166,6 +166,14 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         run: |kubernetes| scale_large::run(kubernetes).boxed_local(),
     },
     Scenario {
+        name: "undo",
+        tier: Tier::Long,
+        time_max: scale_large::TIME_MAX,
+        about: "10,000 keys are deleted from 2 GiB under load; kubectl flin finds the time and \
+                restores exactly those keys",
+        run: |kubernetes| backup::undo::run(kubernetes).boxed_local(),
+    },
+    Scenario {
         name: "scale-jobs",
         tier: Tier::Long,
         time_max: scale_jobs::TIME_MAX,

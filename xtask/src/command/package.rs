@@ -1,5 +1,5 @@
-//! `cargo xtask package`: packages the chart, the images and their SBOMs, without needing Docker or
-//! a registry.
+//! `cargo xtask package`: packages the chart, the images, their SBOMs and the binaries, without
+//! needing Docker or a registry.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -52,6 +52,10 @@ pub(crate) fn package(workspace: &Workspace, options: Options) -> Result<()> {
             distribution::write_image(workspace, program, &builds, &options.merge, &output)
         })?;
     }
+
+    progress.step("binaries", |_| {
+        distribution::write_programs(workspace, &builds, &options.merge, &output)
+    })?;
 
     println!(
         "The packages are in {}; docs/internals/releasing.md says how to push them.",

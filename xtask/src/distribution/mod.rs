@@ -1,7 +1,8 @@
-//! Writes the release artifacts: the chart, the images and their SBOMs. They are plain files that
-//! any registry client can push.
+//! Writes the release artifacts: the chart, the images, their SBOMs and the archives of the
+//! binaries. They are plain files that any registry client can push.
 
 mod oci;
+mod programs;
 mod sbom;
 
 use std::fs;
@@ -17,6 +18,7 @@ use crate::shell::run;
 use crate::workspace::{Workspace, files_below};
 use crate::{archive, chart};
 use oci::Layout;
+pub(crate) use programs::write_programs;
 
 /// Writes the chart as an archive and as an OCI layout.
 pub(crate) fn write_chart(workspace: &Workspace, output: &Path) -> Result<()> {

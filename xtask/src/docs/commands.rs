@@ -7,7 +7,7 @@
 //! |---|---|
 //! | `sh` | commands, which must succeed |
 //! | `text` | lines that the preceding commands must print, in order; `...` matches anything |
-//! | `js` | a file, named in its first line |
+//! | `js`, `python`, `yaml` | a file, named in its first line |
 //! | `rust` | code that `crates/flin/tests/it/guide.rs` runs |
 //!
 //! The only change made to a page is that the ports of local clusters are replaced with free ports.
@@ -39,7 +39,7 @@ const PORTS_PER_CLUSTER: u16 = 25;
 /// The line that the script prints after each block of commands.
 const END_OF_BLOCK: &str = "--- end of block ---";
 /// The time limit for running all commands on a page.
-const PAGE_TIMEOUT: Duration = Duration::from_secs(180);
+pub(super) const PAGE_TIMEOUT: Duration = Duration::from_secs(180);
 /// The time limit for the Kubernetes page, which scales a cluster up and down.
 const KUBERNETES_PAGE_TIMEOUT: Duration = Duration::from_secs(900);
 
@@ -112,7 +112,7 @@ fn pages(root: &Path) -> Result<Vec<String>> {
 }
 
 /// Prepares a shell that has the directory `programs` on its `PATH`.
-fn shell(workspace: &Workspace, programs: &Path) -> Result<Run> {
+pub(super) fn shell(workspace: &Workspace, programs: &Path) -> Result<Run> {
     let path = format!("{}:{}", programs.display(), std::env::var("PATH").unwrap_or_default());
     // Don't use `current_exe`, because earlier stages may have recompiled xtask and replaced its
     // file.
@@ -121,7 +121,7 @@ fn shell(workspace: &Workspace, programs: &Path) -> Result<Run> {
     Ok(run("bash").env("PATH", path).env("ROOT", &workspace.root).env("XTASK", xtask))
 }
 
-fn run_page(workspace: &Workspace, step: &Step, shell: Run, text: &str) -> Result<()> {
+pub(super) fn run_page(workspace: &Workspace, step: &Step, shell: Run, text: &str) -> Result<()> {
     let script = Script::parse(text)?;
     let dir = workspace.cache.join("docs-commands");
     fs::remove_dir_all(&dir).ok();
@@ -155,8 +155,9 @@ impl Script {
                     script.outputs.push(String::new());
                 }
                 "text" => *script.outputs.last_mut().context("output before any command")? += text,
-                "js" => {
-                    let name = text.lines().next().and_then(|line| line.strip_prefix("// "));
+                "js" | "python" | "yaml" => {
+                    let comment = if language == "js" { "// " } else { "# " };
+                    let name = text.lines().next().and_then(|line| line.strip_prefix(comment));
                     let name = name.context("a file does not begin with its name")?;
                     script.commands +=
                         &format!("cat > {name} <<'END_OF_FILE'\n{text}END_OF_FILE\n");

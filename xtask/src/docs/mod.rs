@@ -3,5 +3,6 @@
 //! `tidy/docs.rs` checks the links between pages and their references to source files.
 
 pub(crate) mod commands;
+pub(crate) mod containers;
 pub(crate) mod links;
 pub(crate) mod site;

@@ -5,6 +5,7 @@ mod data;
 pub(super) mod settings;
 pub(super) mod standby;
 pub(super) mod switchover;
+pub(super) mod undo;
 
 use std::time::Duration;
 

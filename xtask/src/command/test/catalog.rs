@@ -202,6 +202,7 @@ pub(super) const STAGES: &[Stage] = {
         }),
         check("benchmarks", Long, Cluster, bench::stage),
         check("docs-kubernetes", Long, Cluster, docs::commands::kubernetes),
+        check("docs-containers", Long, Cluster, docs::containers::check),
     ]
 };
 

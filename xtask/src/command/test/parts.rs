@@ -21,7 +21,7 @@ const STAGE_PARTS: [(&str, &[&str]); 6] = [
     ("framework-suites", &["framework-suites"]),
     ("mutants", &["mutants"]),
     ("fuzz", &["fuzz"]),
-    ("kind-soak", &["soak", "benchmarks", "docs-kubernetes"]),
+    ("kind-soak", &["soak", "benchmarks", "docs-kubernetes", "docs-containers"]),
 ];
 
 /// The parts of the `scenarios` stage, each with the names of its scenarios.
@@ -48,7 +48,7 @@ const SCENARIO_PARTS: [(&str, &[&str]); 9] = [
         "kind-scaling",
         &["scale", "scale-faults", "bad-scale", "no-room", "workers", "replication-factor"],
     ),
-    ("kind-large", &["scale-large", "many-clusters"]),
+    ("kind-large", &["scale-large", "undo", "many-clusters"]),
     ("kind-jobs", &["scale-jobs", "scale-tied", "one-server"]),
     (
         "kind-data",

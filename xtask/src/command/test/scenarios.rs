@@ -11,7 +11,7 @@ use crate::progress::Step;
 use crate::record::Units;
 use crate::shell::{self, Run};
 use crate::workspace::Workspace;
-use crate::{cluster, conda, released};
+use crate::{cluster, conda, gotools, released};
 
 /// The number of times that the soak test repeats the `durability` scenario.
 const SOAK_ROUNDS: usize = 10;
@@ -83,6 +83,7 @@ fn runner(workspace: &Workspace, long: bool) -> Run {
         .dir(&workspace.root)
         .args(["run", "--tier", if long { "long" } else { "default" }])
         .env("HELM", workspace.tool("helm"))
+        .env("KUBECTL", gotools::kubectl_program(workspace))
         .env(released::VARIABLE, released::dir(workspace));
     conda::with_servers(workspace, runner)
 }
