@@ -124,21 +124,29 @@ impl Execution<'_> {
         count
     }
 
+    /// Removes expired keys, but only about as many as one command may, because the requests wait
+    /// meanwhile.
     fn remove_expired(&mut self) -> Result<()> {
+        let mut keys_left = u64::from(EXPIRED_PER_COMMAND);
         while !self.entry.is_full()
+            && keys_left > 0
             && let Some(partition) = self.expiring.partitions.pop_front()
         {
             // A handover may have moved the partition since the sweep.
             if self.entry.has(partition) {
                 let write = Write::ExpireDue { limit: EXPIRED_PER_COMMAND };
                 let now_ms = self.executor.clock.monotonic_ms();
+                let (keys_before, _) = self.entry.size_of(partition);
                 self.run_writes(partition, vec![write], oneshot::channel().0, now_ms)?;
+
+                let (keys_after, _) = self.entry.size_of(partition);
+                keys_left = keys_left.saturating_sub(keys_before.saturating_sub(keys_after));
                 if self.entry.take_has_more_timers(partition) {
                     self.expiring.partitions.push_back(partition);
                 }
             }
         }
-        self.expiring.has_filled_entry = self.entry.is_full();
+        self.expiring.has_filled_entry = self.entry.is_full() || keys_left == 0;
         Ok(())
     }
 
