@@ -16,7 +16,7 @@ jobs:
   package:
     needs: test
     runs-on: ubuntu-24.04
-    # Binaries run only on systems whose C library is at least as new as that of their build.
+    # A binary needs a C library that is at least as new as the one it was built with.
     container: rust:1.95-bookworm
     timeout-minutes: 120
     permissions:

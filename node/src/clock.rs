@@ -10,12 +10,16 @@ use rustix::time::{ClockId, clock_gettime};
 #[derive(Debug)]
 pub struct SystemClock {
     started: Instant,
+    /// The CPU's cycle counter if that is reliable, and its value at the start.
+    counter: quanta::Clock,
+    started_cycles: u64,
 }
 
 impl SystemClock {
     /// Creates a clock whose monotonic time starts now.
     pub fn start() -> Self {
-        SystemClock { started: Instant::now() }
+        let counter = quanta::Clock::new();
+        SystemClock { started: Instant::now(), started_cycles: counter.raw(), counter }
     }
 }
 
@@ -31,6 +35,10 @@ impl Clock for SystemClock {
 
     fn monotonic_us(&self) -> u64 {
         u64::try_from(self.started.elapsed().as_micros()).unwrap_or(u64::MAX)
+    }
+
+    fn stopwatch_us(&self) -> u64 {
+        self.counter.delta_as_nanos(self.started_cycles, self.counter.raw()) / 1_000
     }
 
     fn boot_us(&self) -> u64 {

@@ -35,7 +35,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// The settings that only a member of a larger cluster has.
 pub(crate) const MEMBER_SETTINGS: [&str; 3] = ["node_name", "bootstrap_file", "join_address"];
 
-/// The defaults that differ from those of `flin-node server`.
+/// The settings for which `flin-node server` has other defaults.
 const DEFAULTS: [(&str, &str); 4] = [
     ("node_name", NODE_NAME),
     ("peer_address", "127.0.0.1:6383"),

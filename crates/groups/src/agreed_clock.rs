@@ -154,6 +154,10 @@ impl Clock for AgreedClock {
         self.machine.monotonic_us()
     }
 
+    fn stopwatch_us(&self) -> u64 {
+        self.machine.stopwatch_us()
+    }
+
     fn boot_us(&self) -> u64 {
         self.machine.boot_us()
     }

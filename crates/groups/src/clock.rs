@@ -51,6 +51,12 @@ pub trait Clock: Send + Sync + 'static {
     /// Returns the monotonic time in microseconds, for measuring durations.
     fn monotonic_us(&self) -> u64;
 
+    /// Returns a time that is cheaper to read than [`Clock::monotonic_us`], for statistics only. It
+    /// may jump in either direction when a thread or a virtual machine moves.
+    fn stopwatch_us(&self) -> u64 {
+        self.monotonic_us()
+    }
+
     /// Returns the microseconds since an arbitrary instant, including time during which the host
     /// was suspended (`CLOCK_BOOTTIME` on Linux). Defaults to [`Clock::monotonic_us`], which is
     /// correct for hosts that are never suspended.

@@ -57,9 +57,9 @@ enum Task {
     /// scheduled for a fixed time and its latency is measured from that time, so a stall shows up
     /// in the latency of every request that was due during the stall.
     Bench(bench::Options),
-    /// Copy all keys, or those of one application, from Redis or an RDB file into Flin
+    /// Copy all keys, or one application's keys, from Redis or an RDB file into Flin
     Import(migration::Import),
-    /// Copy all keys, or those of one application, from Flin to a Redis server or an RDB file
+    /// Copy all keys, or one application's keys, from Flin to a Redis server or an RDB file
     Export(migration::Export),
     /// Print the reference page docs/reference/cli.md
     #[command(hide = true)]

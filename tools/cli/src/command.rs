@@ -34,7 +34,7 @@ pub(crate) enum Command {
     Slowlog(slow_log::Options),
     /// Show the number and the size of the keys by database and prefix
     ///
-    /// The command reads every key that starts with the prefix. Sizes are those of names and
+    /// The command reads every key that starts with the prefix. Sizes count names and
     /// values, before compression and replication.
     Du(usage::Options),
 }

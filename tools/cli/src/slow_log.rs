@@ -14,7 +14,12 @@ use crate::units::microseconds;
 #[derive(Debug, Args)]
 pub(crate) struct Options {
     /// The maximum number of requests to show
-    #[arg(long, value_name = "NUMBER", default_value_t = 20, value_parser = clap::value_parser!(u32).range(1..=1_000))]
+    #[arg(
+        long,
+        value_name = "NUMBER",
+        default_value_t = 20,
+        value_parser = clap::value_parser!(u32).range(1..=1_000),
+    )]
     count: u32,
 }
 

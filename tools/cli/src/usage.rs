@@ -26,7 +26,12 @@ pub(crate) struct Options {
     #[arg(long, value_name = "CHARACTER", default_value = ":")]
     delimiter: Data,
     /// The maximum number of rows for each database
-    #[arg(long, value_name = "NUMBER", default_value_t = 20, value_parser = clap::value_parser!(u32).range(..=1_000))]
+    #[arg(
+        long,
+        value_name = "NUMBER",
+        default_value_t = 20,
+        value_parser = clap::value_parser!(u32).range(..=1_000),
+    )]
     count: u32,
 }
 

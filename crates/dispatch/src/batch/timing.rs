@@ -36,15 +36,15 @@ impl RequestBatch {
             {
                 run.ended_us
             }
-            _ => clock.monotonic_us(),
+            _ => clock.stopwatch_us(),
         };
 
         let request = &mut self.requests[position];
         let result =
             request.run(transaction, scheduling, &self.submission, &self.topology.partitioner);
 
-        let ended_us = clock.monotonic_us();
-        let duration_us = u32::try_from(ended_us - began_us).unwrap_or(u32::MAX);
+        let ended_us = clock.stopwatch_us();
+        let duration_us = u32::try_from(ended_us.saturating_sub(began_us)).unwrap_or(u32::MAX);
         request.duration_us = request.duration_us.saturating_add(duration_us);
         self.latest_run = Some(LatestRun { position, ended_us });
         result

@@ -21,7 +21,7 @@ use crate::under_load::{LoadOptions, summarize, with_load};
 const CARTS: usize = 10_000;
 const CARTS_PER_SCRIPT: usize = 100;
 const CLIENT_KEYS: u32 = 5_000;
-/// The pod is evicted if it needs more disk space than this, which is a quarter of the data.
+/// The pod is evicted if it needs more disk space than this, which is 25% of the data.
 const SCRATCH_SIZE: &str = "--scratch-size=512Mi";
 
 /// The body of a loop over `key` and its number `n` that creates the carts. Half of them expire.
@@ -71,8 +71,12 @@ pub(in crate::scenario) async fn run(kubernetes: &Kubernetes) -> Result<String> 
         let store = create_store(namespace, "backups").await?;
         let schedule = Resource::new(kubernetes, &namespace.name, "FlinBackupSchedule", "yearly");
         let archive = json!({"intervalSeconds": 1});
-        let spec =
-            json!({"cluster": "shop", "schedule": "@yearly", "store": store, "logArchive": archive});
+        let spec = json!({
+            "cluster": "shop",
+            "schedule": "@yearly",
+            "store": store,
+            "logArchive": archive,
+        });
         schedule.create(spec).await?;
         await_archive(&schedule, Timestamp::now()).await?;
 

@@ -144,7 +144,7 @@ async fn large_key_never_appears_with_elements_missing() {
     send_all(redis, &[WRITES[10]]).await;
     archived.archive();
 
-    // Two restores run at once, while a client keeps deleting their partial copies.
+    // Two restores run concurrently, while a client keeps deleting their partial copies.
     let line = archived.line("restore --db 0:1");
     let restores =
         async { tokio::join!(run(&archived.cluster, &line), run(&archived.cluster, &line)) };

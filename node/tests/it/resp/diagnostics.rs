@@ -86,7 +86,7 @@ async fn client_list_counts_commands_bytes_and_unread_output() {
     assert!(line.contains(" omem=0 "), "{line}");
     assert!(line.contains(" tot-net-in=26 tot-net-out=12 tot-cmds=2"), "{line}");
 
-    // The reply is larger than the socket's buffers, and nobody reads it.
+    // The reply is larger than the socket's buffers, and its client does not read it.
     wire.query("SETRANGE large 16000000 x").await;
     let mut stalled = Wire::connect(port.address).await;
     stalled.send("GET large\r\n").await;

@@ -121,7 +121,10 @@ pub(crate) enum Task {
         time: Option<Until>,
         /// Run the cluster as a standby that follows the archive until you interrupt it. The
         /// cluster must have the same number of partitions as the source
-        #[arg(long, conflicts_with_all = ["name", "time", "databases", "patterns", "replace", "dry_run"])]
+        #[arg(
+            long,
+            conflicts_with_all = ["name", "time", "databases", "patterns", "replace", "dry_run"],
+        )]
         follow: bool,
         #[command(flatten)]
         keys: KeyRestore,
@@ -152,7 +155,12 @@ pub(crate) struct History {
     #[arg(long, value_parser = parse_time)]
     pub time: Option<Until>,
     /// List only the changes from this time on, which avoids reading older backups
-    #[arg(long = "since", value_name = "TIME", value_parser = parse_unix_ms, conflicts_with = "time")]
+    #[arg(
+        long = "since",
+        value_name = "TIME",
+        value_parser = parse_unix_ms,
+        conflicts_with = "time",
+    )]
     pub since_ms: Option<u64>,
     #[command(flatten)]
     pub scratch: Scratch,
