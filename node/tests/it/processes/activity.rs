@@ -79,8 +79,10 @@ async fn du_adds_up_the_visible_keys_by_database_and_prefix() {
     let cluster = Cluster::start(3, 4, &[]).await;
     cluster.ready().await;
     let mut admin = connect(&cluster, 0).await;
-    let fill = "for n = 1000, 3999 do redis.call('SET', 'a:x:' .. n, 'vv') end";
-    admin.query(&format!("EVAL \"{fill}\" 0")).await;
+    for first in [1_000, 2_000, 3_000] {
+        let pairs: Vec<_> = (first..first + 1_000).map(|n| format!("a:x:{n} vv")).collect();
+        assert_eq!(admin.query(&format!("MSET {}", pairs.join(" "))).await, "OK");
+    }
     for request in [r#"SET "b\x1b\xff:1" value"#, "SET a:y 1", "SELECT 2", "SET single 1234"] {
         assert_eq!(admin.query(request).await, "OK");
     }

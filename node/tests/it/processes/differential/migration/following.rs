@@ -191,7 +191,9 @@ async fn keys_that_the_source_only_reads_are_not_removed_from_the_target() {
     let migration = Migration::follow(&redis, Target { replace: true, ..flin.target() }).await;
     redis.run("COPY a b DB 2").await;
     redis.run("SELECT 3 | SADD moved 2 | MOVE moved 0 | SELECT 0 | SDIFFSTORE d moved own").await;
-    migration.cut_over().await;
+    migration.monitor.cut_over();
+    let notices = migration.result().await.unwrap();
+    assert!(notices.len() == 1 && notices[0].contains("lacks 3 of the target's"), "{notices:?}");
     assert_eq!(flin.run("EXISTS b own").await, Value::Integer(2));
     let copied = Value::Array(vec![Value::text("own"), Value::text("1")]);
     assert_eq!(flin.run("SELECT 2 | MGET a b").await, copied);
