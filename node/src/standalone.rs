@@ -8,7 +8,7 @@
 //! node/
 //! ```
 
-use std::fs::{self, File};
+use std::fs::{self, File, TryLockError};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -18,14 +18,12 @@ use flin_engine::data_dir::CLUSTER_STATE_FILE;
 use flin_engine::disk::write_durably;
 use flin_meta::{Genesis, GenesisMember};
 use flin_storage::ids::NodeId;
-use rustix::fs::{FlockOperation, flock};
-use rustix::io::Errno;
 use tracing::warn;
 
-use crate::api::grpc::admin::Administration as _;
+use crate::api::grpc::admin::{AdminError, AdminResult, Administration as _};
 use crate::bootstrap::{self, PARTITIONS_DEFAULT, Phase};
 use crate::peer::administration::AdminHandler;
-use crate::settings::{Given, Secret, Settings, SettingsError, Source};
+use crate::settings::{Given, Secret, SecretError, Settings, SettingsError, Source};
 
 const NODE_NAME: &str = "flin";
 const BOOTSTRAP_FILE: &str = "standalone.json";
@@ -54,10 +52,8 @@ pub(crate) enum StandaloneError {
          everyone who can reach this node full access"
     )]
     NoPassword,
-    #[error(
-        "FLIN_PASSWORD must consist of at most 4096 ASCII letters, digits and punctuation marks"
-    )]
-    InvalidPassword,
+    #[error(transparent)]
+    InvalidPassword(#[from] SecretError),
     #[error("FLIN_PASSWORD and client_password_file are both set; set only one of them")]
     TwoPasswords,
     #[error("{0}, which only a member of a cluster has; start that with `flin-node server`")]
@@ -87,8 +83,8 @@ pub(crate) fn prepare(
 
     fs::create_dir_all(&root).map_err(unusable)?;
     let lock = File::open(&root).map_err(unusable)?;
-    match flock(&lock, FlockOperation::NonBlockingLockExclusive) {
-        Err(Errno::WOULDBLOCK) => return Err(StandaloneError::InUse(root)),
+    match lock.try_lock() {
+        Err(TryLockError::WouldBlock) => return Err(StandaloneError::InUse(root)),
         locked => locked.map_err(|error| unusable(error.into()))?,
     }
 
@@ -110,18 +106,13 @@ fn load_settings(mut given: Given, password: Option<String>) -> Result<Settings,
         given.set_default(key, value);
     }
 
-    // The secrets need no files, so their absence is checked here.
-    let allows_no_auth = given.values()?.allow_no_auth;
-    given.flag("allow_no_auth", "true");
-    let mut settings = Settings::load(&given)?;
-    settings.allow_no_auth = allows_no_auth;
-    settings.is_standalone = true;
-
+    let mut settings = Settings::load_as(&given, true)?;
+    let allows_no_auth = settings.allow_no_auth;
     let secrets = &mut settings.secrets;
     match (password.filter(|password| !password.is_empty()), &secrets.client_password) {
         (Some(_), Some(_)) => return Err(StandaloneError::TwoPasswords),
         (Some(password), None) => {
-            let password = Secret::parse(password).ok_or(StandaloneError::InvalidPassword)?;
+            let password = Secret::from_variable("FLIN_PASSWORD", password.as_bytes())?;
             secrets.client_password = Some(password);
         }
         (None, None) if !allows_no_auth => return Err(StandaloneError::NoPassword),
@@ -150,9 +141,16 @@ fn new_genesis(settings: &Settings) -> Genesis {
 }
 
 /// Declares the cluster formed as soon as it has leaders, and records that in `bootstrap_file`.
-pub(crate) async fn form(admin: Arc<AdminHandler>, bootstrap_file: PathBuf) {
-    while admin.confirm_formed(admin.genesis.cluster_id).await.is_err() {
-        tokio::time::sleep(POLL_INTERVAL).await;
+///
+/// # Errors
+/// Fails if the cluster can never form.
+pub(crate) async fn form(admin: Arc<AdminHandler>, bootstrap_file: PathBuf) -> AdminResult<()> {
+    loop {
+        match admin.confirm_formed(admin.genesis.cluster_id).await {
+            Ok(()) => break,
+            Err(AdminError::TryLater(_)) => tokio::time::sleep(POLL_INTERVAL).await,
+            Err(refusal @ AdminError::Refused(_)) => return Err(refusal),
+        }
     }
 
     let written = tokio::task::spawn_blocking(move || {
@@ -162,6 +160,7 @@ pub(crate) async fn form(admin: Arc<AdminHandler>, bootstrap_file: PathBuf) {
     if let Ok(Err(error)) = written.await {
         warn!(%error, "cannot record that the cluster has formed; the next start tries again");
     }
+    Ok(())
 }
 
 fn write_bootstrap(root: &Path, genesis: &Genesis, phase: Phase) -> io::Result<()> {

@@ -1,7 +1,7 @@
 //! The configuration of a local cluster's nodes: their ports, directories, bootstrap file and
 //! flags.
 
-use std::fs::{self, File};
+use std::fs::{self, File, TryLockError};
 use std::io::{self, ErrorKind};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::ops::RangeInclusive;
@@ -12,8 +12,6 @@ use flin_engine::disk::write_durably;
 use flin_meta::{Genesis, GenesisMember};
 use flin_storage::ids::{ClusterId, NodeId};
 use flin_tls::{Authority, CA_FILE, Connector, Mode, valid_for};
-use rustix::fs::{FlockOperation, flock};
-use rustix::io::Errno;
 use tokio::net::TcpSocket;
 
 use super::{DevError, DevOptions, PORTS_PER_NODE};
@@ -269,9 +267,9 @@ fn issue_certificates(directory: &Path) -> Result<Connector, flin_tls::Error> {
 fn lock(data: &Path) -> Result<File, DevError> {
     let path = data.join("dev.lock");
     let file = File::create(&path).map_err(DevError::io(format!("create {}", path.display())))?;
-    match flock(&file, FlockOperation::NonBlockingLockExclusive) {
+    match file.try_lock() {
         Ok(()) => Ok(file),
-        Err(Errno::WOULDBLOCK) => Err(DevError::InUse { path: data.to_owned() }),
+        Err(TryLockError::WouldBlock) => Err(DevError::InUse { path: data.to_owned() }),
         Err(error) => Err(DevError::io(format!("lock {}", path.display()))(error.into())),
     }
 }

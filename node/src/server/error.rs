@@ -22,6 +22,9 @@ pub enum ServerError {
     /// The node is not a member of the cluster and cannot ask to join it.
     #[error(transparent)]
     Join(#[from] JoinError),
+    /// A standalone node cannot form its cluster, for this reason.
+    #[error("cannot form the cluster: {0}")]
+    Forming(String),
     /// The node was started in a rolling upgrade from a version that is too old.
     #[error(transparent)]
     Upgrade(#[from] UnsupportedUpgrade),

@@ -25,6 +25,7 @@ use tracing::{error, info};
 use super::{Node, NodeContext, ServerError};
 use crate::api::auth::{self, UserStore};
 use crate::api::console::{self, Console, ConsoleSlot};
+use crate::api::grpc::admin::AdminResult;
 use crate::api::grpc::{self, GrpcOptions};
 use crate::api::http;
 use crate::api::listener::{CONNECTIONS_MAX, Listener, PortKind};
@@ -60,6 +61,8 @@ pub(super) struct Ports {
     servers: JoinSet<&'static str>,
     /// The RESP ports, while they are waiting for the node to become ready.
     closed: Option<RespPorts>,
+    /// The task that forms a standalone node's cluster.
+    forming: JoinSet<AdminResult<()>>,
 }
 
 /// Everything that is needed to open and serve the two RESP ports.
@@ -90,6 +93,9 @@ impl Ports {
         let ended = loop {
             tokio::select! {
                 ended = self.servers.join_next() => break ended.expect("the servers were started"),
+                Some(Ok(Err(refusal))) = self.forming.join_next() => {
+                    return ServerError::Forming(refusal.to_string());
+                }
                 () = tokio::time::sleep(READY_POLL_INTERVAL), if self.closed.is_some() => {}
             }
 
@@ -175,7 +181,7 @@ pub(super) fn open(node: &Node, console_slot: ConsoleSlot) -> Result<Ports, Serv
         loops: node.threads.loops.handle.clone(),
         stop: node.stop_clients.clone(),
     };
-    let mut ports = Ports { servers: JoinSet::new(), closed: None };
+    let mut ports = Ports { servers: JoinSet::new(), closed: None, forming: JoinSet::new() };
     if node.readiness.is_resp_closed() {
         ports.closed = Some(resp_ports);
     } else {
@@ -197,7 +203,7 @@ pub(super) fn open(node: &Node, console_slot: ConsoleSlot) -> Result<Ports, Serv
         key_families: settings.key_families.clone(),
     });
     if settings.is_standalone && node.bootstrap.phase == Phase::Forming {
-        node.spawn(standalone::form(admin_handler.clone(), settings.bootstrap_file.clone()));
+        ports.forming.spawn(standalone::form(admin_handler.clone(), settings.bootstrap_file.clone()));
     }
 
     let console = start_console(node, admin_handler.clone(), services.clone());

@@ -105,9 +105,15 @@ impl Settings {
     /// # Errors
     /// Returns a [`SettingsError`] for the first problem found.
     pub fn load(given: &Given) -> Result<Settings, SettingsError> {
+        Settings::load_as(given, false)
+    }
+
+    /// Works like [`Settings::load`]. A standalone node needs no secret files, and supplies the
+    /// missing secrets itself.
+    pub(crate) fn load_as(given: &Given, is_standalone: bool) -> Result<Settings, SettingsError> {
         let values = given.values()?;
         values.check().map_err(SettingsError::Rule)?;
-        let secrets = Secrets::read(&values, given)?;
+        let secrets = Secrets::read(&values, given, !values.allow_no_auth && !is_standalone)?;
         let tls = match (&values.tls_dir, given.source("tls_dir")) {
             (None, _) => NodeTls::default(),
             (Some(directory), Source::Default) => NodeTls::load_if_present(directory)?,
@@ -117,7 +123,7 @@ impl Settings {
             Some(public) => tls.with_public(public).map_err(SettingsError::PublicCertificate)?,
             None => tls,
         };
-        Ok(Settings { values, secrets, tls, is_standalone: false })
+        Ok(Settings { values, secrets, tls, is_standalone })
     }
 }
 

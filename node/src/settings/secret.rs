@@ -60,11 +60,12 @@ impl Secret {
         secret
     }
 
-    /// Wraps a secret that a user has chosen, or returns `None` if it is not allowed.
-    pub(crate) fn parse(text: String) -> Option<Self> {
-        let is_valid =
-            text.len() <= SECRET_BYTES_MAX && text.bytes().all(|byte| byte.is_ascii_graphic());
-        is_valid.then(|| Secret::new(text))
+    /// Wraps the value of an environment variable.
+    ///
+    /// # Errors
+    /// Returns a [`SecretError`] that names the variable.
+    pub(crate) fn from_variable(name: &str, value: &[u8]) -> Result<Self, SecretError> {
+        check_text(value, Path::new(name)).map(Secret::new)
     }
 
     /// Reads a secret from a file, trimming leading and trailing whitespace.
@@ -156,15 +157,20 @@ fn read_text(path: &Path) -> Result<String, SecretError> {
     }
 
     let bytes = fs::read(path).map_err(unreadable)?;
-    let secret = bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&bytes).trim_ascii();
+    check_text(bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&bytes).trim_ascii(), path)
+}
+
+/// Checks that `secret` is allowed. The error says that it comes from `path`.
+fn check_text(secret: &[u8], path: &Path) -> Result<String, SecretError> {
+    let path = path.to_owned();
     if secret.is_empty() {
-        return Err(SecretError::Empty { path: named() });
+        return Err(SecretError::Empty { path });
     }
     if secret.len() > SECRET_BYTES_MAX {
-        return Err(SecretError::TooLong { path: named(), bytes: secret.len() });
+        return Err(SecretError::TooLong { path, bytes: secret.len() });
     }
     if !secret.iter().all(u8::is_ascii_graphic) {
-        return Err(SecretError::NotVisibleAscii { path: named() });
+        return Err(SecretError::NotVisibleAscii { path });
     }
     Ok(String::from_utf8(secret.to_owned()).expect("visible ASCII is UTF-8"))
 }
@@ -201,11 +207,12 @@ impl Secrets {
         all.into_iter().filter_map(|(key, secret)| Some((key, secret?)))
     }
 
-    /// Reads the secret files. A file at its default path may be absent if `allow_no_auth` permits
-    /// it, but an explicitly configured file must exist.
+    /// Reads the secret files. A file at its default path may be absent unless `are_required` is
+    /// set, but an explicitly configured file must exist.
     pub(super) fn read(
         settings: &flin_settings::Settings,
         given: &Given,
+        are_required: bool,
     ) -> Result<Self, SettingsError> {
         let read = |key, path: &Option<PathBuf>| {
             let named = given.source(key) != Source::Default;
@@ -214,7 +221,7 @@ impl Secrets {
                     Ok(secret) => Ok(Some(secret)),
                     Err(source) => Err(SettingsError::Secret { key, source }),
                 },
-                _ if settings.allow_no_auth => Ok(None),
+                _ if !are_required => Ok(None),
                 _ => {
                     let path = path.as_deref().unwrap_or("a file that is not named".as_ref());
                     Err(SettingsError::NoSecret { key, path: path.to_owned() })

@@ -58,14 +58,16 @@ pub enum Error {
     AppendOnlyDirectory,
     /// The target already contains data.
     #[error(
-        "{0} already has data, so nothing was changed\nadd --replace to overwrite keys and \
-         libraries with the same name"
+        "{0} already has data, so nothing was changed\nif an interrupted import wrote that \
+         data, delete it first; otherwise, add --replace to overwrite keys and libraries with the \
+         same name"
     )]
     NotEmpty(String),
     /// The target already contains some of the selected keys.
     #[error(
         "{address} already has {key}, so nothing was changed\nthe selected keys must not exist in \
-         the target: choose another database with --db FROM:TO, or add --replace"
+         the target: delete them if an interrupted import wrote them, or else choose another \
+         database with --db FROM:TO, or add --replace"
     )]
     SelectionNotEmpty {
         /// The server's address.

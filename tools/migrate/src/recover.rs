@@ -5,8 +5,6 @@
 //! temporary name that only this run uses, and renamed if none of its elements is missing. Both
 //! commands can refuse to replace a key, so a key that a client has just created is kept.
 
-use std::collections::BTreeMap;
-use std::collections::btree_map::Entry;
 use std::hash::{BuildHasher as _, RandomState};
 use std::mem;
 
@@ -63,8 +61,9 @@ pub struct Recovery<'a> {
     monitor: &'a Monitor,
     /// The start of this run's temporary names.
     run_prefix: String,
-    /// The temporary keys that other runs had left in each database when this run reached it.
-    leftovers: BTreeMap<u64, Vec<Bytes>>,
+    /// The databases and names of the temporary keys that other runs had left when this run reached
+    /// its first large key.
+    leftovers: Option<Vec<(u64, Bytes)>>,
     /// Whether to replace the keys that exist.
     pub replace: bool,
     /// Whether to only report what would happen.
@@ -89,7 +88,7 @@ impl<'a> Recovery<'a> {
             target: Client::unordered(target),
             monitor,
             run_prefix: format!("{TEMPORARY_PREFIX}{:016x}:", RandomState::new().hash_one(0)),
-            leftovers: BTreeMap::new(),
+            leftovers: None,
             replace: false,
             is_dry_run: false,
         })
@@ -197,22 +196,24 @@ impl<'a> Recovery<'a> {
     /// Deletes the partial copies of a key that interrupted runs have left behind. If such a run is
     /// still alive, it notices that its copy is incomplete.
     fn remove_leftovers(&mut self, database: u64, name: &[u8]) -> Result {
-        if let Entry::Vacant(entry) = self.leftovers.entry(database) {
-            let names = entry.insert(Vec::new());
-            let pattern = [Bytes::from(format!("{TEMPORARY_PREFIX}*"))];
-            let mut next = Some(Bytes::from("0"));
-            while let Some(cursor) = next {
-                let page = self.target.call(database, scan_request(cursor, &pattern))?;
-                let Some((cursor, page)) = reply::scan_page(page) else { break };
-                names.extend(page);
-                next = Some(cursor).filter(|cursor| cursor != "0");
-            }
+        if self.leftovers.is_none() {
+            let mut endpoint = self.target.endpoint.clone();
+            let pattern = Bytes::from(format!("{TEMPORARY_PREFIX}*"));
+            endpoint.selection = endpoint.selection.with_only(&pattern);
+
+            let mut found = Vec::new();
+            Client::lazy(&endpoint).scan(|_, database, names| {
+                found.extend(names.into_iter().map(|name| (database, name)));
+                Ok(())
+            })?;
+            self.leftovers = Some(found);
         }
 
         let tagged = tagged_name(name);
-        let is_copy = |leftover: &&Bytes| leftover.get(RUN_PREFIX_BYTES..) == Some(&tagged);
-        for leftover in self.leftovers[&database].iter().filter(is_copy) {
-            self.target.call(database, request!["DEL", leftover])?;
+        for (found_in, leftover) in self.leftovers.iter().flatten() {
+            if *found_in == database && leftover.get(RUN_PREFIX_BYTES..) == Some(&tagged) {
+                self.target.execute(database, &[request!["DEL", leftover]])?;
+            }
         }
         Ok(())
     }

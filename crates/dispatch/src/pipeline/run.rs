@@ -216,12 +216,12 @@ impl Pipeline {
                 // The other procedures spend most of their time waiting for data or for commits.
                 let is_timed =
                     matches!(procedure, Procedure::Operations(_) | Procedure::Database(_));
-                let began_us = self.services.clock.monotonic_us();
+                let now_us = || if is_timed { self.services.clock.monotonic_us() } else { 0 };
+                let began_us = now_us();
                 let reply = context.run(&call, procedure).await;
                 if let Some(caller) = &context.caller {
-                    let elapsed_us = self.services.clock.monotonic_us() - began_us;
-                    let elapsed_us = u32::try_from(elapsed_us).unwrap_or(u32::MAX);
-                    caller.observe((&call).into(), if is_timed { elapsed_us } else { 0 });
+                    let elapsed_us = u32::try_from(now_us() - began_us).unwrap_or(u32::MAX);
+                    caller.observe((&call).into(), elapsed_us);
                 }
 
                 let found_at_once = context.found_at_once.into_inner();

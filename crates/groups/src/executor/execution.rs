@@ -56,8 +56,8 @@ impl Execution<'_> {
     /// Removes expired keys, evicts keys, and runs waiting requests. Returns true if the next entry
     /// could start immediately.
     pub fn fill(&mut self) -> Result<bool> {
-        // If removals filled the previous entry, skip them this time so that requests get a turn.
-        if !mem::take(&mut self.expiring.has_filled_entry) || self.waiting.is_empty() {
+        // If removals used up the previous entry, skip them this time so that requests get a turn.
+        if !mem::take(&mut self.expiring.has_used_turn) || self.waiting.is_empty() {
             self.remove_expired()?;
             match self.evict()? {
                 EvictionOutcome::WaitingForCommit => return Ok(false),
@@ -146,7 +146,7 @@ impl Execution<'_> {
                 }
             }
         }
-        self.expiring.has_filled_entry = self.entry.is_full() || keys_left == 0;
+        self.expiring.has_used_turn = self.entry.is_full() || keys_left == 0;
         Ok(())
     }
 
@@ -156,7 +156,7 @@ impl Execution<'_> {
             EvictionOutcome::Behind if self.has_waited_long() => EvictionOutcome::LimitReached,
             evicted => evicted,
         };
-        self.expiring.has_filled_entry |=
+        self.expiring.has_used_turn |=
             evicted == EvictionOutcome::LimitReached && self.entry.is_full();
 
         // Hold the eviction events until the commit, attached to a reply that has no receiver.

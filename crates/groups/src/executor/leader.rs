@@ -46,8 +46,8 @@ pub(super) struct Leader {
 #[derive(Default)]
 pub(super) struct ExpiryQueue {
     pub(super) partitions: VecDeque<PartitionId>,
-    /// Whether expired or evicted keys filled the previous entry.
-    pub(super) has_filled_entry: bool,
+    /// Whether the previous entry removed as many expired or evicted keys as an entry may.
+    pub(super) has_used_turn: bool,
 }
 
 pub(super) struct WaitingRequest {

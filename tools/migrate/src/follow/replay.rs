@@ -14,7 +14,7 @@ use flin_resp::Value;
 use super::expiry::{Expiries, replaces_keys};
 use super::stale::StaleKeys;
 use super::translate::{Step, translate};
-use crate::client::{BACKOFF_MAX, Client, is_key_error, request_per_key, transient_error};
+use crate::client::{BACKOFF_MAX, Client, is_key_error, transient_error};
 use crate::error::{Error, Result};
 use crate::load::exceeds_limits;
 use crate::source::scan::now_ms;
@@ -33,7 +33,7 @@ pub(super) struct Replayer {
     pub(super) stale: StaleKeys,
     /// The database that the source's write stream has selected.
     pub(super) database: u64,
-    /// Whether all selected keys in the target come from this source.
+    /// Whether the whole target is reserved for this source's keys.
     pub(super) owns_target: bool,
 }
 
@@ -116,13 +116,13 @@ impl Replayer {
         }
 
         match command {
-            b"flushall" | b"flushdb" if self.owns_target => {
+            b"flushall" | b"flushdb" => {
                 self.send(batch)?;
                 self.flush((command == b"flushdb").then_some(self.database))?;
                 batch.is_selected = true;
                 batch.replayed.has_client_writes = true;
             }
-            b"flushall" | b"flushdb" | b"swapdb" | b"eval" | b"evalsha" => {
+            b"swapdb" | b"eval" | b"evalsha" => {
                 return Err(not_replayable(request));
             }
             _ => match translate(command, request) {
@@ -148,15 +148,17 @@ impl Replayer {
         })
     }
 
-    /// Removes the selected keys from one database of the target, or from all of them.
+    /// Replays the flush of one database, or of all. A target that has other writers is never
+    /// flushed, because the import does not know which keys it has written.
     fn flush(&mut self, only: Option<u64>) -> Result {
         let is_flushed = |database| only.is_none_or(|only| only == database);
-        if !self.target.endpoint.selection.patterns().is_empty() {
-            return self.target.scan(|target, database, names| {
-                if is_flushed(database) {
-                    target.execute(database, &request_per_key("DEL", &names))?;
+        if !self.owns_target {
+            return self.target.scan(|_, database, _| {
+                if !is_flushed(database) {
+                    return Ok(());
                 }
-                Ok(())
+                let reason = "it was flushed, and the same flush could delete the target's own keys";
+                Err(Error::Diverged(reason.to_owned()))
             });
         }
 

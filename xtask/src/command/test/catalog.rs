@@ -27,7 +27,7 @@ impl Tier {
     pub(super) fn seeds(self) -> u64 {
         match self {
             Self::Fast => 10,
-            Self::Default => 150,
+            Self::Default => 50,
             Self::Long => 5_000,
         }
     }

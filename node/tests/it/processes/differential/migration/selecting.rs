@@ -40,7 +40,7 @@ async fn applications_move_one_after_the_other_while_the_other_writes() {
     let migration = Migration::follow(&redis, target(&flin, selection(&[(2, 2)], &[]))).await;
     flin.run("INCR first | SET brief v PX 1").await;
     flin.wait_for("DBSIZE", "Integer(1)").await;
-    redis.run("SET later 1 | FLUSHALL | SET second 7").await;
+    redis.run("SET second 7").await;
     migration.cut_over().await;
     assert_eq!(flin.run("GET first").await, Value::text("3"));
     assert_eq!(keys(&mut flin, 2).await, "second");
@@ -51,10 +51,10 @@ async fn applications_move_one_after_the_other_while_the_other_writes() {
 async fn write_that_spans_selected_and_other_keys_gives_the_right_values() {
     let (mut redis, mut flin) = tokio::join!(Server::redis(""), Server::flin());
     flin.run("SELECT 5 | MSET b:1 own b:2 own b:list own b:set own").await;
-    redis.run("SET a:flushed 1").await;
+    redis.run("SET a:1 old").await;
     let migration = Migration::follow(&redis, target(&flin, selection(&[(0, 5)], &["a:*"]))).await;
 
-    let writes = "FLUSHDB | MSET a:1 1 b:1 2 a:2 3 a:3 4 b:3 5 | DEL a:2 b:2 | RENAME a:3 b:2
+    let writes = "MSET a:1 1 b:1 2 a:2 3 a:3 4 b:3 5 | DEL a:2 b:2 | RENAME a:3 b:2
         RENAME b:3 a:4 | INCR a:4 | RPUSH b:list p q | LMOVE b:list a:list LEFT LEFT
         SADD b:set m | SADD a:set n | SUNIONSTORE a:union a:set b:set | SMOVE a:set b:set n
         COPY b:1 a:5 | COPY a:1 a:6 DB 1 | SELECT 1 | SET a:7 7 | MOVE a:7 0 | SELECT 0";
@@ -65,6 +65,26 @@ async fn write_that_spans_selected_and_other_keys_gives_the_right_values() {
     assert_eq!(keys(&mut flin, 5).await, "a:1 a:4 a:5 a:7 a:list a:union b:1 b:2 b:list b:set");
     let own = Value::Array(vec![Value::text("own"); 4]);
     assert_eq!(flin.run("MGET b:1 b:2 b:list b:set").await, own);
+}
+
+#[tokio::test]
+#[ignore = "needs a Redis server"]
+async fn flush_of_selected_keys_stops_the_import_and_deletes_nothing() {
+    let (mut redis, mut flin) = tokio::join!(Server::redis(""), Server::flin());
+    for (selection, flush) in [(selection(&[(0, 0)], &[]), "FLUSHDB"), (selection(&[], &["a:*"]), "FLUSHALL")] {
+        flin.run("FLUSHALL").await;
+        redis.run("SET a:1 1").await;
+        let migration = Migration::follow(&redis, target(&flin, selection)).await;
+
+        // A flush that reaches no selected key is harmless.
+        redis.run("SELECT 3 | SET other 1 | FLUSHDB | SELECT 0 | SET a:2 2").await;
+        flin.wait_for("EXISTS a:2", "Integer(1)").await;
+
+        flin.run("SET a:own v").await;
+        redis.run(flush).await;
+        assert!(matches!(migration.result().await, Err(Error::Diverged(_))));
+        assert_eq!(keys(&mut flin, 0).await, "a:1 a:2 a:own");
+    }
 }
 
 #[tokio::test]
