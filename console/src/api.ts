@@ -2,15 +2,18 @@
 
 /**
  * A prefix of a value. Each byte that is not valid UTF-8 is encoded as the character U+F700 plus
- * that byte.
+ * that byte. The digest identifies the whole value.
  */
-export type Excerpt = { text: string; bytes: number; isCut: boolean };
+export type Excerpt = { text: string; bytes: number; isCut: boolean; digest?: string };
 /** A key, queue or topic. */
 export type Target = { database: number; name: string };
 /** Sentences that describe the data that could not be read. */
 export type Gaps = { gaps: string[] };
-export type Page<Row> = Gaps & { rows: Row[]; next: string | null };
-export type Listing<Row> = Gaps & { rows: Row[]; total: number };
+export type Rows<Row> = Gaps & { rows: Row[] };
+/** When a key expires, and how long that is from now by the node's clock. */
+export type Expiry = { atMs: number; inMs: number } | null;
+export type Page<Row> = Rows<Row> & { next: string | null };
+export type Listing<Row> = Rows<Row> & { total: number };
 
 export type Session = { user: string; isAnonymous: boolean; node: string; version: string };
 export type QueueBacklog = Target & Record<MessageState, number> & { bullmq: boolean; isPaused: boolean };
@@ -80,11 +83,9 @@ export type History = {
   steps: Step[];
 };
 
-/** The event that is dispatched when the node requires a login. */
-export const LOGGED_OUT = "flin-logged-out";
-
+const READ_TIMEOUT_MS = 10_000;
 /** Longer than the 15 seconds after which a node times out a write. */
-const TIMEOUT_MS = 30_000;
+const LONG_TIMEOUT_MS = 30_000;
 
 /** A failed call. The status is 0 if the node did not respond. */
 export class ApiError extends Error {
@@ -96,45 +97,51 @@ export class ApiError extends Error {
   }
 }
 
-async function post(name: string, request: object): Promise<Response> {
-  const response = await fetch(`api/${name}`, {
-    method: "POST",
-    headers: { "Content-Type": "application/json" },
-    body: JSON.stringify(request),
-    signal: AbortSignal.timeout(TIMEOUT_MS),
-  }).catch(() => {
-    throw new ApiError("The node does not respond. A change may or may not have been made.", 0);
-  });
-  if (response.ok) {
-    return response;
+async function post(name: string, request: object, timeoutMs: number): Promise<Blob> {
+  let response: Response;
+  let body: Blob;
+  try {
+    response = await fetch(`api/${name}`, {
+      method: "POST",
+      headers: { "Content-Type": "application/json" },
+      body: JSON.stringify(request),
+      signal: AbortSignal.timeout(timeoutMs),
+    });
+    body = await response.blob();
+  } catch {
+    throw new ApiError("The node does not respond.", 0);
   }
-  if (response.status === 401 && name !== "login" && name !== "session") {
-    dispatchEvent(new Event(LOGGED_OUT));
+
+  if (!response.ok) {
+    // A proxy's errors are not JSON.
+    const reply: { error?: string } = await parse<object>(body).catch(() => ({}));
+    throw new ApiError(reply.error ?? `The request failed with status ${response.status}.`, response.status);
   }
-  const body: { error?: string } = await response.json().catch(() => ({}));
-  throw new ApiError(body.error ?? `The request failed with status ${response.status}.`, response.status);
+  return body;
 }
 
-/** Makes an API call. The call is never retried, because it may be a write. */
-export async function call<Reply>(name: string, request: object = {}): Promise<Reply> {
-  const response = await post(name, request);
-  return response.status === 204 ? (null as Reply) : response.json();
+async function parse<Reply>(body: Blob): Promise<Reply> {
+  return JSON.parse((await body.text()) || "null");
 }
 
-/** Makes an API call that returns raw bytes. */
-export async function download(name: string, request: object): Promise<Blob> {
-  return (await post(name, request)).blob();
+/** Makes a call that changes nothing. */
+export async function read<Reply>(name: string, request: object = {}): Promise<Reply> {
+  return parse(await post(name, request, READ_TIMEOUT_MS));
 }
 
-/** A command without its key. */
-export type Words = [verb: string, ...rest: (string | number)[]];
-
-/** Builds a request that runs a Redis command on the key `target`. */
-export function command({ database, name }: Target, ...[verb, ...rest]: Words) {
-  return { database, words: [verb, name, ...rest.map(String)] };
+/** Makes a call that returns raw bytes. */
+export function download(name: string, request: object): Promise<Blob> {
+  return post(name, request, LONG_TIMEOUT_MS);
 }
 
-/** Runs a Redis command, without retries. */
-export function run(target: Target, ...words: Words): Promise<unknown> {
-  return call("key/command", command(target, ...words));
+/** Makes a call that changes something. It is never retried. */
+export async function write<Reply = unknown>(name: string, request: object = {}): Promise<Reply> {
+  try {
+    return await parse(await post(name, request, LONG_TIMEOUT_MS));
+  } catch (cause) {
+    if (cause instanceof ApiError && cause.status === 0) {
+      throw new ApiError("The node did not respond, so the change may or may not have been made.", 0);
+    }
+    throw cause;
+  }
 }

@@ -2,11 +2,12 @@
 
 import type { ComponentType } from "preact";
 import { useEffect, useRef, useState } from "preact/hooks";
-import { call, LOGGED_OUT, type Session } from "./api";
-import { useAction } from "./components/forms";
+import { type Session, write } from "./api";
+import { ActionButton, ChangesProvider, DialogAndOutcome } from "./components/changes";
 import { Button, Heading, type Tab, Tabs } from "./components/layout";
 import { Loaded } from "./components/notices";
 import { Name } from "./components/text";
+import { Paused, useData } from "./data";
 import { ClientsPage } from "./pages/clients";
 import { JobPage } from "./pages/job";
 import { KeyPage } from "./pages/key";
@@ -21,7 +22,6 @@ import { SlowLogPage } from "./pages/slow-log";
 import { TopicPage } from "./pages/topic";
 import { TopicsPage } from "./pages/topics";
 import { UsersPage } from "./pages/users";
-import { Paused, usePolled } from "./polling";
 import { href, type Route, useRoute } from "./route";
 
 /** The navigation entries and their pages. Each entry links to its first page. */
@@ -37,18 +37,25 @@ const SECTIONS: [string, Record<string, ComponentType<{ route: Route }>>][] = [
 ];
 
 export function App() {
-  const session = usePolled<Session>("session");
+  const session = useData<Session>("session", {}, 2_000);
+  // The login page explains itself to a user who was logged in and has not logged out.
+  const expectsLogin = useRef(false);
+  const user = session.reply?.user;
   useEffect(() => {
-    addEventListener(LOGGED_OUT, session.reload);
-    return () => removeEventListener(LOGGED_OUT, session.reload);
-  }, [session.reload]);
-  if (session.data) {
-    return <Frame key={session.data.user} session={session.data} onLogout={session.reload} />;
-  }
+    if (user !== undefined) expectsLogin.current = true;
+  }, [user]);
+
+  const logOut = async () => {
+    await write("logout").catch(() => {
+      throw new Error("You are still logged in, because the node did not answer. Try again.");
+    });
+    expectsLogin.current = false;
+  };
+  if (session.reply) return <Frame key={user} session={session.reply} onLogout={logOut} />;
   return (
     <main class="alone">
       {session.error?.status === 401 ? (
-        <LoginPage onLogin={session.reload} />
+        <LoginPage hasEnded={expectsLogin.current} />
       ) : (
         <Loaded from={session}>{() => null}</Loaded>
       )}
@@ -56,46 +63,49 @@ export function App() {
   );
 }
 
-function Frame({ session, onLogout }: { session: Session; onLogout: () => void }) {
+function Frame({ session, onLogout }: { session: Session; onLogout: () => Promise<void> }) {
   const route = useRoute();
   const [isPaused, setPaused] = useState(false);
-  const logout = useAction(() => call("logout").then(onLogout));
   const main = useRef<HTMLElement>(null);
   const current = SECTIONS.find(([, pages]) => Object.hasOwn(pages, route.page));
   const Page = current?.[1][route.page] ?? NotFound;
   const menu = SECTIONS.map(
     ([label, pages]): Tab => [label, href(Object.keys(pages)[0] ?? ""), label === current?.[0]],
   );
-  const view = JSON.stringify([route.page, route.target]);
+
   // Move keyboard and screen reader focus to the new content, as a page load would.
+  const { view } = route;
   useEffect(() => {
     void view;
     main.current?.focus({ preventScroll: true });
     scrollTo(0, 0);
   }, [view]);
+
   return (
     <Paused.Provider value={isPaused}>
-      <header>
-        <a class="brand" href={href("")}>
-          <img src="icon.svg" alt="" width={24} height={24} /> Flin
-        </a>
-        <Tabs label="Pages" tabs={menu} asMenu />
-        <div class="session">
-          <Button
-            label={isPaused ? "Resume updates" : "Pause updates"}
-            kind="link"
-            onClick={() => setPaused(!isPaused)}
-          />
-          {!session.isAnonymous && <Button label="Log out" kind="link" onClick={logout.run} />}
-          <span class="muted">
-            <Name text={session.user} /> on {session.node}
-          </span>
-        </div>
-      </header>
-      <main ref={main} tabIndex={-1}>
-        {logout.notice}
-        <Page key={view} route={route} />
-      </main>
+      <ChangesProvider view={view}>
+        <header>
+          <a class="brand" href={href("")}>
+            <img src="icon.svg" alt="" width={24} height={24} /> Flin
+          </a>
+          <Tabs label="Pages" tabs={menu} asMenu />
+          <div class="session">
+            <Button
+              label={isPaused ? "Resume updates" : "Pause updates"}
+              kind="link"
+              onClick={() => setPaused(!isPaused)}
+            />
+            {!session.isAnonymous && <ActionButton label="Log out" kind="link" onClick={onLogout} />}
+            <span class="muted">
+              <Name text={session.user} /> on {session.node}
+            </span>
+          </div>
+        </header>
+        <main ref={main} tabIndex={-1}>
+          <DialogAndOutcome />
+          <Page key={view} route={route} />
+        </main>
+      </ChangesProvider>
     </Paused.Provider>
   );
 }

@@ -1,5 +1,7 @@
 // Formats numbers, sizes and times.
 
+import type { Expiry } from "./api";
+
 export const NONE = "–";
 
 export function count(number: number): string {
@@ -30,6 +32,10 @@ export function duration(ms: number): string {
   if (days) return `${count(days)} d${rest(Number(hours) % 24, "h")}`;
   if (hours) return `${hours} h${rest(Number(minutes) % 60, "min")}`;
   return minutes ? `${minutes} min${rest(seconds % 60, "s")}` : `${seconds} s`;
+}
+
+export function expiryText(expiry: Expiry): string {
+  return expiry ? `expires in ${duration(expiry.inMs)}` : "no expiry";
 }
 
 /**

@@ -6,6 +6,9 @@ import type { Target } from "./api";
 
 export type Parameters = Record<string, string | number | null | undefined>;
 
+/** The number of earlier pages that a URL remembers. */
+const TRAIL_MAX = 20;
+
 export class Route {
   readonly page: string;
   private readonly parameters: URLSearchParams;
@@ -29,9 +32,26 @@ export class Route {
     return { database: this.number("database"), name: this.get("name") ?? "" };
   }
 
+  /** Identifies the page and its subject. Filtering and paging stay within a view. */
+  get view(): string {
+    return JSON.stringify([this.page, this.target, this.get("id")]);
+  }
+
+  /** The cursors of the pages before this one, as far as they are remembered. */
+  get trail(): string[] {
+    return new URLSearchParams(this.get("trail")).getAll("from");
+  }
+
   /** Returns this page's URL with some parameters changed. A `null` value removes a parameter. */
   with(changes: Parameters): string {
-    return href(this.page, { ...Object.fromEntries(this.parameters), ...changes });
+    const trail = "from" in changes ? null : this.get("trail");
+    return href(this.page, { ...Object.fromEntries(this.parameters), trail, ...changes });
+  }
+
+  /** Returns the URL of the page at a cursor. The first page has the empty cursor. */
+  at(from: string, trail: string[]): string {
+    const remembered = new URLSearchParams(trail.slice(-TRAIL_MAX).map((cursor) => ["from", cursor]));
+    return this.with({ from: from || null, trail: remembered.toString() || null });
   }
 }
 

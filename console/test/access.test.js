@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { request } from "node:https";
 import { after, before, test } from "node:test";
-import { assertAccessible, column, follow, launch, openTab, press, sees } from "./browser.js";
+import { assertAccessible, column, follow, launch, logIn, loses, openTab, press, sees } from "./browser.js";
 import { addDead, Cluster, lengths, until } from "./cluster.js";
 
 let cluster;
@@ -48,12 +48,6 @@ function post(name, body, headers = {}) {
 
 const as = (user) => ({ authorization: `Basic ${btoa(`${user}:${user}-password`)}` });
 
-async function logIn(page, user, password = `${user}-password`) {
-  await page.getByLabel("User", { exact: true }).fill(user);
-  await page.getByLabel("Password").fill(password);
-  await press(page, "Log in");
-}
-
 test("without a password the console answers only to local names", async () => {
   assert.match(await post("session", {}), /^200 .*"isAnonymous":true/);
   assert.match(await post("session", {}, { host: "example.com" }), /^403 .*has no password/);
@@ -76,6 +70,8 @@ test("a login is valid on every node until its password is removed", async (t) =
   await sees(page, "shop:jobs");
   await redis.acl("SETUSER", "reader", "<reader-password", ">another");
   await sees(page, "Log in to Flin");
+  await sees(page, "Your login has ended");
+  await assertAccessible(page);
   await redis.acl("SETUSER", "reader", ">reader-password");
 });
 
@@ -91,6 +87,50 @@ test("a reader sees its own keys and changes nothing", async (t) => {
   await sees(page, "has no permissions");
   await press(page, "Log out");
   await sees(page, "Log in to Flin");
+  assert.equal(await page.getByText("Your login has ended").count(), 0);
+});
+
+test("a login that expires leads back to the same page", async (t) => {
+  const page = await openTab(t, browser, `${cluster.url()}#/key?name=shop:open`);
+  await logIn(page, "reader");
+  await sees(page, "yes");
+
+  const [cookie] = await page.context().cookies();
+  assert.equal(Math.round((cookie.expires - Date.now() / 1_000) / 3_600), 8);
+  await page.context().addCookies([{ ...cookie, expires: Date.now() / 1_000 + 1 }]);
+  await sees(page, "Your login has ended");
+  await logIn(page, "reader");
+  await sees(page, "yes");
+});
+
+test("each section names the permission that it lacks, and recovers when that is granted", async (t) => {
+  const setRules = (rules) => redis.acl("SETUSER", "ops", ...rules.split(" "));
+  await setRules("on >ops-password ~* +slowlog|get +acl|list +cluster|nodes");
+  const page = await openTab(t, browser, cluster.url(1));
+  await logIn(page, "ops");
+
+  for (const [section, permissions] of [
+    ["Overview", ["q.len", "t.info"]],
+    ["Keys", ["scan"]],
+    ["Topics", ["t.info"]],
+    ["Slow log", ["flin.hotkeys"]],
+    ["Clients", ["client|list"]],
+    ["Users", ["acl|log"]],
+    ["Queues", ["q.len"]],
+  ]) {
+    await follow(page, section);
+    await page.getByRole("heading", { name: section, level: 1 }).waitFor();
+    for (const permission of permissions) await sees(page, `no permissions to run the '${permission}'`);
+    assert.equal(await page.getByText(/^No (key|refusals|queues|consumer)/).count(), 0, section);
+  }
+
+  for (const _ of [1, 2]) {
+    await setRules("+q.len");
+    await sees(page, "shop:jobs");
+    await setRules("-q.len");
+    await sees(page, "no permissions to run the 'q.len'");
+    await loses(page, "shop:jobs");
+  }
 });
 
 test("every call needs the rights of its command", async () => {
@@ -111,6 +151,8 @@ test("every call needs the rights of its command", async () => {
     "message/remove",
     "queue/purge",
     "queue/pause",
+    "queue/delete",
+    "topic/delete",
     "job/cancel",
     "redrive/start",
     "redrive/cancel",
@@ -124,7 +166,8 @@ test("every call needs the rights of its command", async () => {
     "queue/reasons",
     "redrive",
   ];
-  for (const name of [...writes, ...payloads, "topic", "topic/entries", "slowlog", "clients", "users"]) {
+  const diagnostics = ["slowlog", "hotkeys", "activity/users", "clients", "users", "refusals"];
+  for (const name of [...writes, ...payloads, ...diagnostics, "key", "topics", "topic", "topic/entries"]) {
     assert.match(await post(name, message, as("counter")), /^403/, name);
   }
   for (const name of writes) {
@@ -138,6 +181,8 @@ test("every call needs the rights of its command", async () => {
     assert.match(await post(name, { words: ["GET", "hr:open"] }, as("reader")), /^403/);
     assert.match(await post(name, { words: ["SET", "shop:open", "no"] }, as("reader")), /^403/);
   }
+  const change = { shown: [[["GET", "shop:open"], "yes"]], writes: [["SET", "shop:open", "no"]] };
+  assert.match(await post("key/change", change, as("reader")), /^403/);
   assert.deepEqual(await lengths(redis, "shop:jobs"), [0, 0, 0, 1]);
   assert.doesNotMatch(await post("users", {}, as("admin")), /[0-9a-f]{64}|password"/);
 });
@@ -174,6 +219,7 @@ test("bad requests and those of other sites are refused with the reason", async 
       .toJSON()
       .data.map((it) => 0xf700 + it),
   );
+  const shown = [[["TYPE", "shop:open"], "string"]];
   for (const [name, body, headers, expected] of [
     ["overview", {}, { "sec-fetch-site": "cross-site" }, /^403 .*another site/],
     ["overview", {}, { "content-type": "text/plain" }, /^400 .*application.json/],
@@ -190,7 +236,10 @@ test("bad requests and those of other sites are refused with the reason", async 
     ["key/command", { words: ["DEL", "shop:open", "hr:open"] }, {}, /^400 .*one key/],
     ["key/command", { words: ["SORT", "shop:list", "GET", "hr:*"] }, {}, /^400 .*one key/],
     ["key/command", { words: ["BLPOP", "list", "0"] }, {}, /^400 .*one key/],
-    ["key/command", { words: ["EXPIRE", "shop:open", "soon"] }, {}, /^400 .*not an integer/],
+    ["key/command", { words: ["SET", "shop:open", "no"] }, {}, /^400 .*part of a change/],
+    ["key/change", { shown: [], writes: [["DEL", "shop:open"]] }, {}, /^400 .*1 to 4 reads/],
+    ["key/change", { shown, writes: [["DEL", "hr:open"]] }, {}, /^400 .*one key/],
+    ["key/change", { shown, writes: [["EXPIRE", "shop:open", "soon"]] }, {}, /^400 .*not an integer/],
     ["key/command", { words: ["GET", `${hidden}scripts`] }, {}, /^400/],
     ["topic/entries", { name: "t", from: "yesterday" }, {}, /^400 .*milliseconds/],
   ]) {

@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { join } from "node:path";
 import axe from "axe-core";
 import { chromium } from "playwright-core";
-import { TIMEOUT_MS } from "./cluster.js";
+import { TIMEOUT_MS, until } from "./cluster.js";
 
 /** Only the test's own cluster is to be reached. */
 const FLAGS = [
@@ -99,4 +99,29 @@ export async function screenshot(page, name) {
   if (process.env.SCREENSHOTS) {
     await page.screenshot({ path: join(process.env.SCREENSHOTS, `console-${name}.png`) });
   }
+}
+
+/** Waits until the page no longer shows `text`. */
+export function loses(page, text) {
+  return page.getByRole("main").getByText(text).first().waitFor({ state: "detached" });
+}
+
+/** Waits until a column of a table has exactly these texts. */
+export function hasColumn(page, table, number, texts) {
+  const isEqual = async () => {
+    assert.deepEqual(await column(page, table, number), texts);
+    return true;
+  };
+  return until(isEqual, `column ${number} of ${table}`);
+}
+
+/** Presses a button in a row of a table. The first row has the number 0. */
+export function pressInRow(page, row, name) {
+  return press(page.locator("tbody tr").nth(row), name);
+}
+
+export async function logIn(page, user, password = `${user}-password`) {
+  await page.getByLabel("User", { exact: true }).fill(user);
+  await page.getByLabel("Password").fill(password);
+  await press(page, "Log in");
 }

@@ -14,6 +14,10 @@ const FIRST_PORT = Number(process.env.FIRST_PORT ?? 21_000);
 export const TIMEOUT_MS = Number(process.env.TIMEOUT_MS ?? 60_000);
 
 export class Cluster {
+  /** The command lines of the killed nodes, and the processes that have taken their places. */
+  commands = [];
+  restarted = [];
+
   static async start({ nodes = 3, partitions = 16, tls = false, flags = [], parent = tmpdir() } = {}) {
     const cluster = new Cluster();
     const folder = mkdtempSync(join(parent, "flin-console-"));
@@ -65,9 +69,27 @@ export class Cluster {
     return redis;
   }
 
-  async kill(node) {
-    const [, id] = /process_id:(\d+)/.exec(await this.connect(node).info("server"));
-    process.kill(Number(id), "SIGKILL");
+  /** Sends a signal to a node. Returns the id of its process. */
+  async kill(node, signal = "SIGKILL", login = {}) {
+    const [, text] = /process_id:(\d+)/.exec(await this.connect(node, login).info("server"));
+    const id = Number(text);
+    this.commands[node] = readFileSync(`/proc/${id}/cmdline`, "utf8").split("\0").slice(0, -1);
+    process.kill(id, signal);
+    return id;
+  }
+
+  /** Starts a node that was killed, and waits until it serves. */
+  async restart(node) {
+    const [program, ...words] = this.commands[node];
+    const child = spawn(program, words, { stdio: "ignore" });
+    this.restarted.push({ child, ended: once(child, "exit") });
+    await until(
+      () =>
+        this.connect(node)
+          .exists("any")
+          .then(() => true),
+      "the node serves",
+    );
   }
 
   /** The URL of a port that leads to the first of `nodes` that accepts a connection, as a Service does. */
@@ -92,6 +114,10 @@ export class Cluster {
 
   async stop() {
     for (const client of this.clients) client.disconnect();
+    for (const { child, ended } of this.restarted) {
+      child.kill("SIGKILL");
+      await ended;
+    }
     this.child.kill("SIGTERM");
     await this.ended;
     rmSync(this.folder, { recursive: true });

@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
-import { assertAccessible, column, follow, launch, openTab, sees } from "./browser.js";
+import { assertAccessible, column, follow, launch, loses, openTab, press, sees, submit } from "./browser.js";
 import { Cluster, times, until } from "./cluster.js";
 
 let browser;
@@ -42,6 +42,8 @@ test("a live tail goes on through another node, and the overview outlasts the qu
   await sees(page, "16 of 16 partitions without a leader");
   await sees(page, "flin cluster recover");
   await assertAccessible(page);
+  await sees(page, /has no leader/);
+  assert.equal(await page.getByText(/^No (queues|consumer groups)\./).count(), 0);
   await cluster.kill(0);
   await sees(page, "The node does not respond");
   await sees(page, "Nodes up");
@@ -79,4 +81,108 @@ test("partitions without a leader leave gaps that the pages name", async (t) => 
   await hasPart("Entries", 16);
   await follow(page, "Clients");
   await sees(page, "No response from node-1");
+});
+
+const OLD = /What you see is \d+ s old/;
+
+test("the verdict is withdrawn while updates are paused, or the node is hung or dead", async (t) => {
+  const cluster = await Cluster.start({ nodes: 1, partitions: 4 });
+  t.after(() => cluster.stop());
+  const page = await openTab(t, browser, cluster.url(), { viewport: { width: 1280, height: 300 } });
+  const isWithdrawn = async (cause) => {
+    await sees(page, cause);
+    await loses(page, "The cluster is healthy");
+    await sees(page, OLD);
+    await sees(page, "Nodes up");
+  };
+
+  await sees(page, "The cluster is healthy");
+  await press(page, "Pause updates");
+  await isWithdrawn("Updates are paused");
+  await press(page, "Resume updates");
+  await sees(page, "The cluster is healthy");
+
+  const id = await cluster.kill(0, "SIGSTOP");
+  try {
+    await isWithdrawn("The node is slow to respond");
+  } finally {
+    process.kill(id, "SIGCONT");
+  }
+  await sees(page, "The cluster is healthy");
+
+  await cluster.kill(0);
+  await isWithdrawn("The node does not respond");
+  await assertAccessible(page);
+  await page.evaluate(() => scrollTo(0, document.body.scrollHeight));
+  const warnings = await page.getByText(OLD).all();
+  const boxes = await Promise.all(warnings.map((warning) => warning.boundingBox()));
+  assert.ok(
+    boxes.some((box) => box && box.y >= 0 && box.y < 300),
+    "a warning is in view",
+  );
+
+  await cluster.restart(0);
+  await sees(page, "The cluster is healthy");
+  await loses(page, OLD);
+});
+
+test("the pages follow a node that dies and comes back", async (t) => {
+  const cluster = await Cluster.start();
+  t.after(() => cluster.stop());
+  await cluster.connect(2, { connectionName: "doomed" }).set("key", "value");
+  const [clients, slowLog, nodes] = await Promise.all(
+    ["clients", "slowlog", "nodes"].map((hash) => openTab(t, browser, `${cluster.url(0)}#/${hash}`)),
+  );
+  await sees(clients, "doomed");
+  const dataOfLast = async () => (await column(nodes, "Nodes", 10))[2];
+
+  await cluster.kill(2);
+  await loses(clients, "doomed");
+  for (const page of [clients, slowLog]) await sees(page, "No response from node-2");
+  await until(async () => (await dataOfLast()) === "unknown", "its size is withdrawn");
+
+  await cluster.restart(2);
+  for (const page of [clients, slowLog]) await loses(page, "No response");
+  await until(async () => /B$/.test(await dataOfLast()), "its size is back");
+});
+
+test("without a quorum, a key shows its age and an edit is not claimed to be saved", async (t) => {
+  const cluster = await Cluster.start();
+  t.after(() => cluster.stop());
+  await cluster.redis.hset("cart", "coupon", "old");
+  const page = await openTab(t, browser, `${cluster.url(0)}#/key?name=cart`);
+  await sees(page, "coupon");
+
+  await Promise.all([cluster.kill(1), cluster.kill(2)]);
+  await sees(page, "has no leader");
+  await sees(page, OLD);
+  await press(page, "Edit");
+  await submit(page, { Value: "new" }, "Save");
+  await page.getByRole("dialog").getByText("has no leader").waitFor();
+
+  await cluster.restart(1);
+  await loses(page, OLD);
+  assert.equal(await cluster.connect(1).hget("cart", "coupon"), "old");
+  await submit(page, {}, "Save");
+  await until(async () => (await column(page, "Elements", 2))[0] === "new", "the edit is saved");
+});
+
+test("a logout that fails says so, and can be repeated", async (t) => {
+  const cluster = await Cluster.start({ nodes: 1, partitions: 4 });
+  t.after(() => cluster.stop());
+  await until(() => cluster.redis.acl("SETUSER", "ada", "on", ">ada-password", "+@all", "~*"), "a user");
+  const page = await openTab(t, browser, cluster.url());
+  await page.request.post(`${cluster.url()}api/login`, { data: { user: "ada", password: "ada-password" } });
+  await page.getByText("ada on node-0").waitFor();
+
+  await cluster.kill(0);
+  await press(page, "Log out");
+  await sees(page, "You are still logged in");
+  await cluster.restart(0);
+  await loses(page, "The node does not respond");
+  await follow(page, "Nodes");
+  await loses(page, "You are still logged in");
+
+  await press(page, "Log out");
+  await page.getByText("default on node-0").waitFor();
 });

@@ -2,8 +2,9 @@
 
 import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
+import { Queue, Worker } from "bullmq";
 import { assertAccessible, column, follow, launch, openTab, press, sees, submit } from "./browser.js";
-import { Cluster, times, until } from "./cluster.js";
+import { Cluster, lengths, times, until } from "./cluster.js";
 
 const MARKUP = "<img/src=x/onerror=alert(1)>";
 
@@ -96,4 +97,68 @@ test("cancelling a job that has just finished says so", async (t) => {
 
   await submit(page, {}, "Remove job");
   await page.getByRole("dialog").getByText("The queue has no job with this ID").waitFor();
+});
+
+test("a job's page follows a cancellation, and does not cancel a newer job with its ID", async (t) => {
+  const add = () => redis.call("Q.ADD", "exports", "ID", "daily", "UNIQUE", "PAYLOAD", "an export");
+  await add();
+  const page = await open(t, "job?name=exports&id=daily");
+  await sees(page, "an export");
+  await press(page, "Cancel job");
+
+  await redis.call("Q.CANCEL", "exports", "daily");
+  await sees(page, "The queue has no job with this ID");
+  await add();
+  await submit(page, {}, "Remove job");
+  await sees(page, "A newer job has this ID now");
+  assert.deepEqual(await lengths(redis, "exports"), [1, 0, 0, 0]);
+});
+
+test("a list shows the producers' IDs, and a dead job runs again from its page", async (t) => {
+  await redis.call("Q.CONFIG", "bills", "shards", 4);
+  await redis.call(
+    "Q.ADD",
+    "bills",
+    "ID",
+    "bill-1",
+    "UNIQUE",
+    "PAYLOAD",
+    "a",
+    "ID",
+    "bill-2",
+    "PAYLOAD",
+    "b",
+  );
+  const page = await open(t, "queue?name=bills");
+  await until(async () => String((await column(page, "Messages", 2)).sort()) === "bill-1,bill-2", "the IDs");
+
+  await until(async () => {
+    for (const [, receipt] of await redis.call("Q.TAKE", "bills")) {
+      await redis.call("Q.NACK", "bills", "DEAD", "RECEIPTS", receipt);
+    }
+    return (await lengths(redis, "bills"))[3] === 2;
+  }, "both are dead");
+  await find(page, "bill-2");
+  await press(page, "Run again");
+  await sees(page, "The message is ready again");
+  assert.equal((await redis.call("Q.PEEK", "bills"))[0][2], "b");
+});
+
+test("a real BullMQ queue is counted as BullMQ counts it", async (t) => {
+  const connection = { host: "127.0.0.1", port: cluster.port(0) };
+  const queue = new Queue("thumbnails", { connection });
+  const worker = new Worker("thumbnails", null, { connection });
+  t.after(() => Promise.all([worker.close(true), queue.close()]));
+  await queue.addBulk(times(6, () => ({ name: "resize" })));
+  await queue.add("later", {}, { delay: 3_600_000 });
+  await queue.add("ranked", {}, { priority: 5 });
+  await worker.getNextJob("first");
+  await (await worker.getNextJob("second")).moveToFailed(new Error("no such file"), "second", false);
+
+  const { failed, waiting, prioritized, active, delayed } = await queue.getJobCounts();
+  assert.deepEqual([failed, waiting + prioritized, active, delayed], [1, 5, 1, 1]);
+  const page = await open(t, "queues?filter=thumb");
+  await page.getByRole("row", { name: "bull:thumbnails BullMQ 1 dead 5 1 1" }).waitFor();
+  await follow(page, "1 dead");
+  await sees(page, "1 member");
 });

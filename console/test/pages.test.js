@@ -251,8 +251,10 @@ test("the tree has every key once, in order", async (t) => {
   const page = await open(t, "keys");
   await follow(page, "session:");
   await sees(page, /^101$/);
+  await sees(page, "Keys: 300.");
   assert.deepEqual(await allPages(page, "Keys", 1), times(300, String).sort());
   await follow(page, "All keys");
+  await page.getByRole("row", { name: /^session: folder 300 [\d.]+ KiB/ }).waitFor();
   await follow(page, "mails");
   await sees(page, "welcome 51");
 });
@@ -279,6 +281,7 @@ test("a string is edited unless somebody else was faster, and keeps its expiry",
   await press(page, "Cancel");
   await press(page, "Delete");
   await submit(page, {}, "Delete key");
+  await sees(page, "Deleted the key motd");
   await sees(page, "No keys.");
 });
 

@@ -153,11 +153,18 @@ const NODE_JS: &[Requirement] = &[
 ];
 
 /// The additional requirements of the console's and the manual's tests.
-const BROWSER: &[Requirement] = &[Requirement {
-    present: || find("chromium").is_some(),
-    package: "chromium",
-    purpose: "testing the console and the manual",
-}];
+const BROWSER: &[Requirement] = &[
+    Requirement {
+        present: || find("chromium").is_some(),
+        package: "chromium",
+        purpose: "testing the console and the manual",
+    },
+    Requirement {
+        present: || find("openssl").is_some(),
+        package: "openssl",
+        purpose: "testing the console behind a proxy",
+    },
+];
 
 /// The additional requirements of the framework tests.
 const FRAMEWORKS: &[Requirement] = &[

@@ -1,11 +1,8 @@
-// Forms that change the URL, and dialogs that change data.
+// Form fields, and forms that change the URL.
 
-import type { ComponentChildren, JSX } from "preact";
-import { useEffect, useId, useRef, useState } from "preact/hooks";
-import { sentence } from "../format";
-import { go, type Route } from "../route";
-import { Button } from "./layout";
-import { Notice } from "./notices";
+import type { JSX } from "preact";
+import { useId, useLayoutEffect } from "preact/hooks";
+import { go, type Parameters, type Route } from "../route";
 
 export type Values = Record<string, string>;
 
@@ -22,6 +19,11 @@ type FieldProps = Pick<JSX.IntrinsicElements["input"], Attributes> & {
 
 export function Field({ label, name, initial, multiline, ...attributes }: FieldProps) {
   const control = { id: useId(), name, spellcheck: false, defaultValue: String(initial ?? "") };
+  // Follow the URL without replacing the field, which would lose the focus.
+  useLayoutEffect(() => {
+    (document.getElementById(control.id) as HTMLInputElement).value = control.defaultValue;
+  }, [control.id, control.defaultValue]);
+
   return (
     <div class="field">
       <label for={control.id}>{label}</label>
@@ -46,79 +48,16 @@ export function withValues(handle: (values: Values) => void): (event: Event) => 
   };
 }
 
+type FilterProps = { route: Route; label: string; name?: string; clears?: Parameters };
+
 /** A single field that sets a URL parameter and returns to the first page. */
-export function Filter({ route, label, name = "filter" }: { route: Route; label: string; name?: string }) {
+export function Filter({ route, label, name = "filter", clears }: FilterProps) {
   const submit = (values: Values) =>
-    go(route.with({ [name]: values[name] || null, offset: null, from: null }));
+    go(route.with({ ...clears, [name]: values[name] || null, offset: null, from: null }));
   return (
     <form class="row" onSubmit={withValues(submit)}>
-      <Field key={route.get(name)} label={label} name={name} type="search" initial={route.get(name)} />
+      <Field label={label} name={name} type="search" initial={route.get(name)} />
       <button type="submit">Filter</button>
     </form>
-  );
-}
-
-/** Runs an action, prevents concurrent runs, and stores the action's error. */
-export function useAction<Argument = void>(action: (argument: Argument) => Promise<unknown>) {
-  const [state, setState] = useState<{ isBusy?: boolean; error?: string }>({});
-  const run = (argument: Argument) => {
-    if (state.isBusy) return;
-    setState({ isBusy: true });
-    action(argument).then(
-      () => setState({}),
-      (cause: Error) => setState({ error: sentence(cause.message) }),
-    );
-  };
-  return { run, notice: state.error && <Notice kind="bad">{state.error}</Notice> };
-}
-
-type DialogProps = {
-  title: string;
-  /** The label of the submit button. */
-  action: string;
-  isDestructive?: boolean;
-  /** If this fails, the dialog stays open and shows the error. */
-  onSubmit: (values: Values) => Promise<unknown>;
-  children: ComponentChildren;
-};
-
-type DialogButtonProps = DialogProps & { label: string; kind?: "link" };
-
-/** A button that opens a dialog with a form. */
-export function DialogButton(props: DialogButtonProps) {
-  const [isOpen, setOpen] = useState(false);
-  return (
-    <>
-      <Button label={props.label} kind={props.kind} onClick={() => setOpen(true)} />
-      {isOpen && <Dialog {...props} onClose={() => setOpen(false)} />}
-    </>
-  );
-}
-
-/** A button that asks for confirmation before it destroys the item described by `noun`. */
-export function DestroyButton(props: Omit<DialogButtonProps, "action"> & { noun: string }) {
-  return <DialogButton {...props} action={`${props.label} ${props.noun}`} isDestructive />;
-}
-
-export function Dialog(props: DialogProps & { onClose: () => void }) {
-  const dialog = useRef<HTMLDialogElement>(null);
-  const titleId = useId();
-  const close = () => dialog.current?.close();
-  const submit = useAction((values: Values) => props.onSubmit(values).then(close));
-  useEffect(() => dialog.current?.showModal(), []);
-  return (
-    <dialog ref={dialog} aria-labelledby={titleId} onClose={props.onClose}>
-      <form onSubmit={withValues(submit.run)}>
-        <h2 id={titleId}>{props.title}</h2>
-        {props.children}
-        {submit.notice}
-        <div class="row end">
-          <Button label="Cancel" onClick={close} />
-          <button type="submit" class={props.isDestructive ? "danger" : "primary"}>
-            {props.action}
-          </button>
-        </div>
-      </form>
-    </dialog>
   );
 }

@@ -52,10 +52,19 @@ export function Tabs({ label, tabs, asMenu }: { label: string; tabs: Tab[]; asMe
   );
 }
 
-/** A button that does not submit a form. */
-export function Button(props: { label: string; kind?: "link" | "primary"; onClick: () => void }) {
+export type ButtonKind = "link" | "primary" | "danger";
+
+/** A button. Without `onClick`, it submits its form. */
+export function Button(props: { label: string; kind?: ButtonKind; isBusy?: boolean; onClick?: () => void }) {
+  // The second half of a double click is ignored, because it may hit what the first half revealed.
+  const click = (event: MouseEvent) => (event.detail > 1 ? event.preventDefault() : props.onClick?.());
   return (
-    <button type="button" class={props.kind} onClick={() => props.onClick()}>
+    <button
+      type={props.onClick ? "button" : "submit"}
+      class={props.kind}
+      aria-disabled={props.isBusy || undefined}
+      onClick={click}
+    >
       {props.label}
     </button>
   );
@@ -75,4 +84,10 @@ export function TargetLink({ target, href }: { target: Target; href: string }) {
       {target.database > 0 && <span class="muted"> db {target.database}</span>}
     </>
   );
+}
+
+/** Leads to another page, which takes this one's place in the browser's history. */
+export function Redirect({ to }: { to: string }) {
+  useEffect(() => location.replace(to), [to]);
+  return null;
 }

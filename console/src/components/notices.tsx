@@ -1,33 +1,53 @@
-// Notices that a page's data is loading, is incomplete, or could not be loaded.
+// Notices, and the states of a page's data.
 
 import type { ComponentChildren } from "preact";
-import { sentence } from "../format";
-import type { Polled } from "../polling";
+import { useContext } from "preact/hooks";
+import { type Data, Paused } from "../data";
+import { duration, sentence } from "../format";
 import { Name } from "./text";
 
-export function Notice(props: { kind: "good" | "warning" | "bad"; children: ComponentChildren }) {
+export type NoticeKind = "good" | "warning" | "bad";
+
+/** A pinned notice stays in view while its section scrolls. */
+export function Notice(props: { kind: NoticeKind; isPinned?: boolean; children: ComponentChildren }) {
   return (
-    <div class={`notice ${props.kind}`} role={props.kind === "bad" ? "alert" : "status"}>
+    <div
+      class={`notice ${props.kind} ${props.isPinned ? "pinned" : ""}`}
+      role={props.kind === "bad" ? "alert" : "status"}
+    >
       {props.children}
     </div>
   );
 }
 
-/**
- * Shows a call's error and gaps above its data, so that an incomplete page never looks complete.
- */
-export function Loaded<Reply>(props: { from: Polled<Reply>; children: (data: Reply) => ComponentChildren }) {
-  const { data, error } = props.from;
-  const gaps = (data as { gaps?: string[] } | undefined)?.gaps ?? [];
+/** Shows data in one of four states: current, old with its age, denied, or failed. */
+export function Loaded<Reply>(props: { from: Data<Reply>; children: (reply: Reply) => ComponentChildren }) {
+  const { reply, isOld } = props.from;
+  const gaps = (reply as { gaps?: string[] } | undefined)?.gaps ?? [];
   return (
-    <>
-      {error && (
-        <Notice kind={error.status === 403 || error.status === 404 ? "warning" : "bad"}>
-          <Name text={sentence(error.message)} /> {data !== undefined && "What you see may be out of date."}
+    <div class={isOld ? "loaded old" : "loaded"}>
+      <Status data={props.from} />
+      {gaps.length > 0 && (
+        <Notice kind="warning">
+          <Name text={gaps.join(" ")} />
         </Notice>
       )}
-      {gaps.length > 0 && <Notice kind="warning">{gaps.join(" ")}</Notice>}
-      {data !== undefined ? props.children(data) : !error && <p class="muted loading">Loading…</p>}
-    </>
+      {reply !== undefined && props.children(reply)}
+    </div>
+  );
+}
+
+function Status({ data: { reply, error, ageMs, isOld } }: { data: Data<unknown> }) {
+  const isPaused = useContext(Paused);
+  if (!isOld) return reply === undefined ? <p class="muted loading">Loading…</p> : null;
+
+  let cause = isPaused && reply !== undefined ? "Updates are paused." : "The node is slow to respond.";
+  if (error) cause = sentence(error.message);
+  const isFailure = error !== undefined && error.status !== 403 && error.status !== 404;
+  return (
+    <Notice kind={isFailure ? "bad" : "warning"} isPinned>
+      <Name text={cause} /> {/* A screen reader must not repeat the notice every second. */}
+      {reply !== undefined && <strong aria-live="off">What you see is {duration(ageMs)} old.</strong>}
+    </Notice>
   );
 }

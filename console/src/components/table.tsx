@@ -1,18 +1,22 @@
 // Tables and pagination links.
 
 import type { ComponentChildren } from "preact";
-import type { Listing, Page } from "../api";
+import { useRef } from "preact/hooks";
+import type { Listing, Page, Rows } from "../api";
+import { type Data, useData } from "../data";
 import { count } from "../format";
-import { type Polled, usePolled } from "../polling";
 import type { Route } from "../route";
 import { Filter } from "./forms";
 import { Loaded } from "./notices";
 
-/** A `number` column is right-aligned. A `wide` column fills the remaining width and wraps. */
+/**
+ * A `number` column is right-aligned. A `wide` column fills the remaining width and wraps. A `short`
+ * column wraps too, but leaves that width to the others.
+ */
 export type Column<Row> = [
   title: string,
   cell: (row: Row, index: number) => ComponentChildren,
-  kind?: "number" | "wide",
+  kind?: "number" | "wide" | "short",
 ];
 
 type Props<Row> = {
@@ -61,36 +65,51 @@ export function Table<Row>({ label, rows, id = (_, index) => index, empty, ...pr
   );
 }
 
-type PagedProps<Row> = Omit<Props<Row>, "rows" | "empty"> & { route: Route; from: Polled<Page<Row>> };
+type LoadedProps<Row> = Omit<Props<Row>, "rows" | "empty"> & { empty: string };
 
-/** Shows the page selected by the `from` parameter. `empty` returns the text for an empty page. */
-export function PagedTable<Row>(props: PagedProps<Row> & { empty: (page: Page<Row>) => string }) {
+/** Shows the rows of a reply. `empty` is only claimed if the reply is complete. */
+export function LoadedTable<Row>(props: LoadedProps<Row> & { from: Data<Rows<Row> & Partial<Page<Row>>> }) {
   return (
     <Loaded from={props.from}>
-      {(page) => (
-        <>
-          <Table {...props} rows={page.rows} empty={props.empty(page)} />
-          <CursorPager route={props.route} next={page.next} />
-        </>
+      {({ rows, gaps, next }) => (
+        <Table {...props} rows={rows} empty={gaps.length > 0 || next ? "None found so far." : props.empty} />
       )}
     </Loaded>
+  );
+}
+
+/** Shows the page selected by the `from` parameter. */
+export function PagedTable<Row>(props: LoadedProps<Row> & { route: Route; from: Data<Page<Row>> }) {
+  return (
+    <>
+      <LoadedTable {...props} />
+      <CursorPager route={props.route} page={props.from} />
+    </>
   );
 }
 
 /** The number of rows per page in a list of known length. */
 export const PAGE_ROWS = 50;
 
-type CatalogProps<Row> = { route: Route; call: string; children: (page: Listing<Row>) => ComponentChildren };
+type CatalogProps<Row> = {
+  route: Route;
+  call: string;
+  children: (page: Data<Listing<Row>>) => ComponentChildren;
+};
 
 /** Shows one page of queues or topics, with a name filter above and pagination links below. */
 export function Catalog<Row>({ route, call, children }: CatalogProps<Row>) {
-  const request = { filter: route.get("filter"), offset: route.number("offset") };
-  const listing = usePolled<Listing<Row>>(call, request, { everyMs: 3_000 });
+  const listing = useData<Listing<Row>>(call, {
+    filter: route.get("filter"),
+    offset: route.number("offset"),
+  });
+  const total = useRef(0);
+  total.current = listing.reply?.total ?? total.current;
   return (
     <>
       <Filter route={route} label="Name contains" />
-      <Loaded from={listing}>{children}</Loaded>
-      {listing.data && <OffsetPager route={route} total={listing.data.total} />}
+      {children(listing)}
+      <OffsetPager route={route} total={total.current} />
     </>
   );
 }
@@ -105,18 +124,39 @@ export function OffsetPager({ route, total }: { route: Route; total: number }) {
       <span class="muted">
         {count(Math.min(offset + 1, total))} to {count(end)} of {count(total)}
       </span>
-      {offset > 0 && <a href={route.with({ offset: Math.max(0, offset - PAGE_ROWS) })}>Previous page</a>}
-      {end < total && <a href={route.with({ offset: end })}>Next page</a>}
+      <PageLink
+        label="Previous page"
+        href={offset > 0 && route.with({ offset: Math.max(0, offset - PAGE_ROWS) })}
+      />
+      <PageLink label="Next page" href={end < total && route.with({ offset: end })} />
     </p>
   );
 }
 
-/** Links to the first and next pages, using the `from` parameter. */
-export function CursorPager({ route, next }: { route: Route; next: string | null }) {
+/** Links to the first, previous and next pages, using the `from` parameter. */
+function CursorPager({ route, page }: { route: Route; page: Data<Page<unknown>> }) {
+  const from = route.get("from") ?? "";
+  const next = page.reply?.next;
+  const previous = route.trail.at(-1);
+
+  // Once shown, the links stay while the next page loads, so that they keep the focus.
+  const isNeeded = useRef(false);
+  if (page.reply || from) isNeeded.current = Boolean(from || next);
+  if (!isNeeded.current) return null;
   return (
     <p class="row">
-      {route.get("from") !== undefined && <a href={route.with({ from: null })}>First page</a>}
-      {next !== null && <a href={route.with({ from: next })}>Next page</a>}
+      <PageLink label="First page" href={from !== "" && route.at("", [])} />
+      <PageLink
+        label="Previous page"
+        href={previous !== undefined && route.at(previous, route.trail.slice(0, -1))}
+      />
+      <PageLink label="Next page" href={next != null && route.at(next, [...route.trail, from])} />
     </p>
   );
+}
+
+/** A link that is plain text while it leads nowhere, but remains the same element. */
+function PageLink({ label, href }: { label: string; href: string | false }) {
+  const attributes = href ? { href, tabIndex: 0 } : { class: "muted", tabIndex: -1 };
+  return <a {...attributes}>{label}</a>;
 }

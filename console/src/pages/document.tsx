@@ -1,13 +1,14 @@
 // Shows a JSON document as a tree. `JSON.parse` would round large integers and reorder numeric
 // names, so the tree is built from the document's text.
 
-import { useEffect, useState } from "preact/hooks";
-import { command, download } from "../api";
+import { useMemo, useState } from "preact/hooks";
+import type { Target } from "../api";
+import { downloadValue } from "../commands";
 import { Loaded } from "../components/notices";
-import { Name, Value } from "../components/text";
-import { bytes, counted } from "../format";
-import type { Polled } from "../polling";
-import type { OpenKey } from "./collection";
+import { Name } from "../components/text";
+import { Value } from "../components/value";
+import { intervalForSize, useLoader } from "../data";
+import { bytes, counted, duration } from "../format";
 
 /** A value with the name or index that it has in its parent. */
 type Child = { label: string; text: string };
@@ -15,28 +16,22 @@ type Child = { label: string; text: string };
 const SHOWN_CHILDREN = 100;
 const SHOWN_CHARACTERS = 4_096;
 
-/** Loads the document once. To reload it, the caller changes the component's `key`. */
-export function Document({ target }: OpenKey) {
-  const [loaded, setLoaded] = useState<Pick<Polled<string>, "data" | "error">>({});
-  const { database, name } = target;
-  useEffect(() => {
-    let isCurrent = true;
-    download("key/download", command({ database, name }, "JSON.GET"))
-      .then((blob) => blob.text())
-      .then(
-        (data) => isCurrent && setLoaded({ data }),
-        (error) => isCurrent && setLoaded({ error }),
-      );
-    return () => {
-      isCurrent = false;
-    };
-  }, [database, name]);
+export function Document({ target }: { target: Target }) {
+  const [size, setSize] = useState(0);
+  const load = async () => {
+    const blob = await downloadValue(target, ["JSON.GET"]);
+    setSize(blob.size);
+    return blob.text();
+  };
+  const document = useLoader(null, load, intervalForSize(size));
 
   return (
-    <Loaded from={{ ...loaded, reload: () => {} }}>
+    <Loaded from={document}>
       {(text) => (
         <>
-          <p class="muted">{bytes(new Blob([text]).size)}</p>
+          <p class="muted">
+            {bytes(size)}, loaded {duration(document.ageMs)} ago
+          </p>
           <div class="card tree">
             <Branch label="$" text={text} isOpen />
           </div>
@@ -49,20 +44,26 @@ export function Document({ target }: OpenKey) {
 function Branch({ label, text, isOpen = false }: Child & { isOpen?: boolean }) {
   const [isExpanded, setExpanded] = useState(isOpen);
   const [shown, setShown] = useState(SHOWN_CHILDREN);
-  if (!/^[[{]../su.test(text)) {
+  const limit = isExpanded ? shown : 0;
+  const parts = useMemo(
+    () => (/^[[{]../su.test(text) ? split(text, limit) : new Blob([text])),
+    [text, limit],
+  );
+
+  if (parts instanceof Blob) {
     const excerpt = {
       text: text.slice(0, SHOWN_CHARACTERS),
-      bytes: new Blob([text]).size,
+      bytes: parts.size,
       isCut: text.length > SHOWN_CHARACTERS,
     };
     return (
       <div>
-        <Name text={label} />: <Value value={excerpt} load={async () => new Blob([text])} />
+        <Name text={label} />: <Value value={excerpt} load={async () => parts} />
       </div>
     );
   }
 
-  const { children, count } = split(text, isExpanded ? shown : 0);
+  const { children, count } = parts;
   return (
     <details open={isExpanded} onToggle={(event) => setExpanded(event.currentTarget.open)}>
       <summary>

@@ -1,55 +1,55 @@
 // The page for the message that has a producer's ID, and the form that leads to it.
 
-import { useState } from "preact/hooks";
-import { call, download, type Target } from "../api";
-import { DialogButton, Field, withValues } from "../components/forms";
+import { download, type Target, write } from "../api";
+import { DialogButton } from "../components/changes";
+import { Field, withValues } from "../components/forms";
 import { Heading, TargetLink } from "../components/layout";
-import { Loaded, Notice } from "../components/notices";
-import { usePolled } from "../polling";
+import { Loaded } from "../components/notices";
+import { useData } from "../data";
 import { go, href, hrefOf, type Route } from "../route";
-import { type Message, MessageContent } from "./message";
+import { DeadLetterActions, type Message, MessageContent, Outcome } from "./message";
 import type { Queue } from "./queue";
 
 export function JobSearch({ target }: { target: Target }) {
   return (
-    <>
-      <h2>Find a job</h2>
-      <form class="row" onSubmit={withValues(({ id }) => go(href("job", { ...target, id })))}>
-        <Field label="ID given by the producer" name="id" type="search" required />
-        <button type="submit">Find</button>
-      </form>
-    </>
+    <form
+      class="row"
+      aria-label="Find a job"
+      onSubmit={withValues(({ id }) => go(href("job", { ...target, id })))}
+    >
+      <Field label="Find a job by the ID given by the producer" name="id" type="search" required />
+      <button type="submit">Find</button>
+    </form>
   );
 }
 
 export function JobPage({ route }: { route: Route }) {
-  const request = { ...route.target, jobId: route.get("id") ?? "" };
-  // The key resets the page's state when the URL names another job.
-  return <Job key={JSON.stringify(request)} request={request} />;
-}
+  const { target } = route;
+  const request = { ...target, jobId: route.get("id") ?? "" };
+  const job = useData<Message>("job", request, 1_000);
+  const queue = useData<Queue>("queue", target).reply;
 
-function Job({ request }: { request: Target & { jobId: string } }) {
-  const { jobId, ...target } = request;
-  const job = usePolled<Omit<Message, "shard">>("job", request);
-  const queue = usePolled<Queue>("queue", target).data;
-  const [isCancelled, setCancelled] = useState(false);
-  const cancel = () => call("job/cancel", request).then(() => setCancelled(true));
+  const back = hrefOf("queue", target, { state: job.reply?.state });
+  const cancel = async () => {
+    await write("job/cancel", { ...request, id: job.reply?.id });
+    return <Outcome text="The job was cancelled." back={back} />;
+  };
 
   // A user may be allowed to cancel a job without being allowed to see it.
-  const mayExist = job.data !== undefined || job.error?.status === 403;
-  const back = hrefOf("queue", target, { state: job.data?.state });
+  const mayExist = job.reply !== undefined || job.error?.status === 403;
   return (
     <>
       <Heading
-        title={`Job ${jobId}`}
+        title={`Job ${request.jobId}`}
         detail={
           <>
-            {job.data ? `Message ${job.data.id} in` : "In"} the queue{" "}
+            {job.reply ? `Message ${job.reply.id} in` : "In"} the queue{" "}
             <TargetLink target={target} href={back} />
           </>
         }
       >
-        {queue?.mayCancel && mayExist && !isCancelled && (
+        {job.reply && queue && <DeadLetterActions target={target} queue={queue} message={job.reply} />}
+        {queue?.mayCancel && mayExist && (
           <DialogButton
             label="Cancel job"
             title="Cancel this job?"
@@ -61,15 +61,9 @@ function Job({ request }: { request: Target & { jobId: string } }) {
           </DialogButton>
         )}
       </Heading>
-      {isCancelled ? (
-        <Notice kind="good">
-          The job was cancelled. <a href={back}>Back to the queue</a>
-        </Notice>
-      ) : (
-        <Loaded from={job}>
-          {(data) => <MessageContent message={data} load={() => download("job/download", request)} />}
-        </Loaded>
-      )}
+      <Loaded from={job}>
+        {(message) => <MessageContent message={message} load={() => download("job/download", request)} />}
+      </Loaded>
     </>
   );
 }

@@ -1,15 +1,19 @@
-// The page for viewing and editing one key's value and expiry. It only uses Redis commands.
+// The page for viewing and editing one key's value and expiry.
 
-import { useEffect, useState } from "preact/hooks";
-import { command, download, type Excerpt, run } from "../api";
-import { DestroyButton, Dialog, DialogButton, Field, useAction, type Values } from "../components/forms";
-import { Button, Heading } from "../components/layout";
+import type { Excerpt } from "../api";
+import { changeKey, downloadValue, type Key, readKey } from "../commands";
+import { ActionButton, DestroyButton, DialogButton, useOpenDialog } from "../components/changes";
+import { Field, type Values } from "../components/forms";
+import { Button, Heading, Redirect } from "../components/layout";
 import { Loaded, Notice } from "../components/notices";
-import { decode, isEditable, Name, Value } from "../components/text";
-import { bytes, duration } from "../format";
+import { decode, isEditable, Name } from "../components/text";
+import { Value } from "../components/value";
+import { reloadAll, useData, useLoader } from "../data";
+import { bytes, expiryText } from "../format";
 import { go, href, hrefOf, type Route } from "../route";
-import { AddElement, COLLECTIONS, Elements, type OpenKey, useCommand } from "./collection";
+import { AddElement, Elements } from "./collection";
 import { Document } from "./document";
+import { COLLECTIONS } from "./elements";
 
 /** The node accepts requests of up to 1 MiB, and an edit also sends the old value. */
 const EDITED_BYTES_MAX = 256 << 10;
@@ -18,106 +22,108 @@ const PREVIEW_END = 4_099;
 
 export function KeyPage({ route }: { route: Route }) {
   const { target } = route;
-  const [changes, setChanges] = useState(0);
-  const onChange = () => setChanges(changes + 1);
-  const openKey = { target, version: String(changes), onChange };
-  const type = useCommand<string>(openKey, "TYPE");
-  const ttlMs = useCommand<number>(openKey, "PTTL").data ?? -1;
-  const ownPage = type.data === undefined ? undefined : hrefOf(type.data, target);
-  const isElsewhere = ownPage !== undefined && ownPage !== hrefOf("key", target);
-  useEffect(() => {
-    if (isElsewhere) location.replace(ownPage);
-  }, [isElsewhere, ownPage]);
-
-  const exists = type.data !== undefined && type.data !== "none";
-  const expiry = ttlMs < 0 ? "no expiry" : `expires in ${duration(ttlMs)}`;
-  const expire = ({ seconds }: Values) =>
-    (seconds ? run(target, "EXPIRE", seconds) : run(target, "PERSIST")).then(onChange);
-  const remove = () => run(target, "DEL").then(() => go(href("keys", { database: target.database })));
+  const described = useData<Pick<Key, "type" | "expiry">>("key", target, 1_000);
+  const key =
+    described.reply?.type === "none" ? undefined : described.reply && { ...target, ...described.reply };
   return (
     <>
       <Heading
         title={target.name}
-        detail={exists && `${type.data} in database ${target.database}, ${expiry}`}
+        detail={key && `${key.type} in database ${key.database}, ${expiryText(key.expiry)}`}
       >
-        <Button label="Refresh" onClick={onChange} />
-        {exists && (
-          <>
-            <DialogButton label="Set expiry" title="Set the expiry" action="Save" onSubmit={expire}>
-              <Field label="Seconds from now; empty for no expiry" name="seconds" type="number" min={1} />
-            </DialogButton>
-            <DestroyButton label="Delete" title="Delete this key?" noun="key" onSubmit={remove}>
-              <p>
-                <Name text={target.name} /> and its value are removed for good.
-              </p>
-            </DestroyButton>
-          </>
-        )}
+        <Button label="Refresh" onClick={reloadAll} />
+        {key && <KeyActions target={key} />}
       </Heading>
-      <Loaded from={type}>
-        {(type) => {
-          const collection = COLLECTIONS[type];
-          if (collection) return <Elements {...openKey} route={route} collection={collection} />;
-          if (type === "string") return <StringValue {...openKey} />;
-          if (type === "ReJSON-RL") return <Document key={openKey.version} {...openKey} />;
-          return type === "none" && <Create {...openKey} />;
-        }}
+      <Loaded from={described}>
+        {(reply) => <Content route={route} target={{ ...target, ...reply }} />}
       </Loaded>
     </>
   );
 }
 
-function StringValue(openKey: OpenKey) {
-  const { target, onChange } = openKey;
-  const start = useCommand<Excerpt>(openKey, "GETRANGE", 0, PREVIEW_END);
-  const length = useCommand<number>(openKey, "STRLEN").data;
-  const [old, setOld] = useState<string>();
-  const load = () => download("key/download", command(target, "GET"));
-  const edit = useAction(async () => {
-    const text = (length ?? 0) <= EDITED_BYTES_MAX ? await load().then(decode) : undefined;
-    if (text === undefined || !isEditable(text)) {
+function Content({ route, target }: { route: Route; target: Key }) {
+  const collection = COLLECTIONS[target.type];
+  if (collection) return <Elements route={route} target={target} collection={collection} />;
+  if (target.type === "string") return <StringValue target={target} />;
+  if (target.type === "ReJSON-RL") return <Document target={target} />;
+  if (target.type === "none") return <Create target={target} />;
+  return <Redirect to={hrefOf(target.type, target)} />;
+}
+
+function KeyActions({ target }: { target: Key }) {
+  const { database, name, expiry } = target;
+  const expire = ({ seconds }: Values) =>
+    changeKey(target, [[["PEXPIRETIME"], expiry?.atMs ?? -1]], [seconds ? ["EXPIRE", seconds] : ["PERSIST"]]);
+  const remove = async () => {
+    await changeKey(target, [], [["DEL"]]);
+    go(href("keys", { database, prefix: name.slice(0, name.lastIndexOf(":") + 1) || null }));
+    return <Name text={`Deleted the key ${name}.`} />;
+  };
+  return (
+    <>
+      <DialogButton label="Set expiry" title="Set the expiry" action="Save" isEdit onSubmit={expire}>
+        <Field
+          label="Seconds from now; empty for no expiry"
+          name="seconds"
+          type="number"
+          initial={expiry ? Math.max(1, Math.ceil(expiry.inMs / 1_000)) : ""}
+          min={1}
+        />
+      </DialogButton>
+      <DestroyButton label="Delete" title="Delete this key?" noun="key" onSubmit={remove}>
+        <p>
+          <Name text={name} /> and its value are removed permanently.
+        </p>
+      </DestroyButton>
+    </>
+  );
+}
+
+function StringValue({ target }: { target: Key }) {
+  const open = useOpenDialog();
+  const start = useLoader(null, async (): Promise<Excerpt> => {
+    const [excerpt, length] = await Promise.all([
+      readKey<Excerpt>(target, ["GETRANGE", 0, PREVIEW_END]),
+      readKey<number>(target, ["STRLEN"]),
+    ]);
+    return { ...excerpt, bytes: length };
+  });
+  const load = () => downloadValue(target, ["GET"]);
+
+  const edit = async (value: Excerpt) => {
+    const old = value.bytes <= EDITED_BYTES_MAX ? await load().then(decode) : null;
+    if (old === null || !isEditable(old)) {
       throw new Error(
         `only text without carriage returns, up to ${bytes(EDITED_BYTES_MAX)}, can be edited here`,
       );
     }
-    setOld(text);
-  });
-  const save = async ({ value = "" }: Values) => {
-    if ((await run(target, "SET", value, "IFEQ", old ?? "", "KEEPTTL")) === null) {
-      throw new Error("somebody has changed the value meanwhile, so yours was not saved");
-    }
-    onChange();
+    open({
+      title: "Edit the value",
+      action: "Save",
+      isEdit: true,
+      onSubmit: ({ value = "" }) => changeKey(target, [[["GET"], old]], [["SET", value, "KEEPTTL"]]),
+      children: <Field label="Value" name="value" initial={old} multiline />,
+    });
   };
   return (
     <Loaded from={start}>
       {(value) => (
         <>
           <p class="row">
-            <Button label="Edit value" onClick={edit.run} />
-            {length !== undefined && <span class="muted">{bytes(length)}</span>}
+            <ActionButton label="Edit value" onClick={() => edit(value)} />
+            <span class="muted">{bytes(value.bytes)}</span>
           </p>
-          {edit.notice}
           <div class="card">
-            <Value value={{ ...value, bytes: length ?? value.bytes }} load={load} />
+            <Value value={value} load={load} />
           </div>
-          {old !== undefined && (
-            <Dialog title="Edit the value" action="Save" onSubmit={save} onClose={() => setOld(undefined)}>
-              <Field label="Value" name="value" initial={old} multiline />
-            </Dialog>
-          )}
         </>
       )}
     </Loaded>
   );
 }
 
-function Create(openKey: OpenKey) {
-  const create = async ({ value = "" }: Values) => {
-    if ((await run(openKey.target, "SET", value, "NX")) === null) {
-      throw new Error("somebody has created the key meanwhile");
-    }
-    openKey.onChange();
-  };
+function Create({ target }: { target: Key }) {
+  const create = ({ value = "" }: Values) => changeKey(target, [], [["SET", value]]);
   return (
     <>
       <Notice kind="warning">This key does not exist.</Notice>
@@ -126,7 +132,13 @@ function Create(openKey: OpenKey) {
           <Field label="Value" name="value" multiline />
         </DialogButton>
         {Object.entries(COLLECTIONS).map(([type, collection]) => (
-          <AddElement key={type} label={`Create ${type}`} {...openKey} collection={collection} />
+          <AddElement
+            key={type}
+            label={`Create ${type}`}
+            length={0}
+            target={target}
+            collection={collection}
+          />
         ))}
       </div>
     </>

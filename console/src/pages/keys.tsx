@@ -1,12 +1,14 @@
 // The page for browsing keys by prefix, as a tree with one level shown at a time.
 
 import type { Page } from "../api";
-import { DialogButton, Field, type Values, withValues } from "../components/forms";
+import { DialogButton } from "../components/changes";
+import { Field, type Values, withValues } from "../components/forms";
 import { Badge, Heading } from "../components/layout";
+import { Loaded, Notice } from "../components/notices";
 import { PagedTable } from "../components/table";
 import { Name } from "../components/text";
+import { reloadAll, useData } from "../data";
 import { bytes, count, duration } from "../format";
-import { usePolled } from "../polling";
 import { go, href, hrefOf, type Route } from "../route";
 
 type Row = { name: string; type: string; ttlMs: number | null; bytes: number };
@@ -16,11 +18,12 @@ type Usage = Size & { folders: (Size & { name: string })[]; isComplete: boolean 
 
 export function KeysPage({ route }: { route: Route }) {
   const database = route.number("database");
-  const [prefix, delimiter] = [route.get("prefix") ?? "", route.get("delimiter") ?? ":"];
-  const page = usePolled<Page<Row>>("keys", { database, prefix, delimiter, from: route.get("from") });
-  const usage = usePolled<Usage>("keys/usage", { database, prefix, delimiter });
-  const atLeast = usage.data?.isComplete ? "" : "≥ ";
-  const sizes = new Map(usage.data?.folders.map((folder) => [folder.name, folder]));
+  const prefix = route.get("prefix") ?? "";
+  const delimiter = route.get("delimiter") ?? ":";
+  const page = useData<Page<Row>>("keys", { database, prefix, delimiter, from: route.get("from") }, 5_000);
+  const usage = useData<Usage>("keys/usage", { database, prefix, delimiter }, 60_000);
+  const atLeast = usage.reply?.isComplete ? "" : "≥ ";
+  const sizes = new Map(usage.reply?.folders.map((folder) => [folder.name, folder]));
   const folderSize = (row: Row, format: (size: Size) => string) => {
     const size = sizes.get(row.name);
     return row.type === "folder" && size !== undefined && atLeast + format(size);
@@ -28,6 +31,7 @@ export function KeysPage({ route }: { route: Route }) {
   const folders = delimiter ? prefix.split(delimiter).slice(0, -1) : [];
   const parent = folders.map((folder) => folder + delimiter).join("");
   const below = (prefix: string) => route.with({ prefix, from: null });
+  const literalStart = prefix.replace(/[*?].*/s, "");
   const link = ({ name, type }: Row) => (
     <a href={type === "folder" ? below(name) : hrefOf(type, { database, name })}>
       <Name text={name.slice(parent.length) || name} />
@@ -35,8 +39,7 @@ export function KeysPage({ route }: { route: Route }) {
   );
   const show = (values: Values) => {
     go(href("keys", values));
-    page.reload();
-    usage.reload();
+    reloadAll();
   };
   return (
     <>
@@ -50,7 +53,7 @@ export function KeysPage({ route }: { route: Route }) {
           <Field label="Name" name="name" initial={prefix} />
         </DialogButton>
       </Heading>
-      <form key={route.with({})} class="row" onSubmit={withValues(show)}>
+      <form class="row" onSubmit={withValues(show)}>
         <Field label="Names begin with" name="prefix" type="search" initial={prefix} />
         <Field label="Delimiter" name="delimiter" initial={delimiter} maxLength={1} size={2} />
         <Field label="Database" name="database" type="number" initial={database} min={0} max={15} />
@@ -67,12 +70,20 @@ export function KeysPage({ route }: { route: Route }) {
           );
         })}
       </nav>
+      {page.reply?.rows.length === 0 && literalStart !== prefix && (
+        <Notice kind="warning">
+          This is a prefix and not a pattern, so * and ? stand for themselves.{" "}
+          <a href={below(literalStart)}>
+            Show the keys that begin with <Name text={literalStart} />
+          </a>
+        </Notice>
+      )}
       <PagedTable
         label="Keys"
         route={route}
         from={page}
         id={(row) => row.name}
-        empty={({ next, gaps }) => (next !== null || gaps.length ? "No keys found so far." : "No keys.")}
+        empty="No keys."
         columns={[
           ["Name", link, "wide"],
           ["Type", (row) => (row.type === "folder" ? "folder" : <Badge>{row.type}</Badge>)],
@@ -86,11 +97,16 @@ export function KeysPage({ route }: { route: Route }) {
           ["Expires in", (row) => row.ttlMs !== null && duration(row.ttlMs), "number"],
         ]}
       />
-      {usage.data && usage.data.keys > 0 && (
-        <p>
-          Keys: {atLeast + count(usage.data.keys)}. Size: {atLeast + bytes(usage.data.bytes)}.
-          {!usage.data.isComplete && " Only some of the keys were measured: flin du measures all of them."}
-        </p>
+      {page.reply && page.reply.rows.length > 0 && (
+        <Loaded from={usage}>
+          {({ keys, bytes: size, isComplete }) => (
+            <p>
+              Keys: {atLeast + count(keys)}. Size: {atLeast + bytes(size)}. Measured {duration(usage.ageMs)}{" "}
+              ago.
+              {!isComplete && " Only some of the keys were measured: flin du measures all of them."}
+            </p>
+          )}
+        </Loaded>
       )}
     </>
   );

@@ -1,20 +1,22 @@
 // The page for one queue message, with actions for dead letters.
 
-import { useState } from "preact/hooks";
-import { call, download, type Excerpt, type MessageState } from "../api";
-import { DestroyButton, useAction } from "../components/forms";
-import { Badge, Button, Facts, Heading, TargetLink } from "../components/layout";
+import { download, type Excerpt, type MessageState, type Target, write } from "../api";
+import { ActionButton, DestroyButton } from "../components/changes";
+import { Badge, Facts, Heading, TargetLink } from "../components/layout";
 import { Loaded, Notice } from "../components/notices";
 import { Table } from "../components/table";
-import { pairs, Value } from "../components/text";
+import { Name, pairs } from "../components/text";
+import { Value } from "../components/value";
+import { useData } from "../data";
 import { bytes, duration, NONE } from "../format";
-import { usePolled } from "../polling";
 import { hrefOf, type Route } from "../route";
 import type { Queue } from "./queue";
 
 export type Message = {
   id: string;
   shard: number;
+  /** The ID that the producer gave the message. */
+  jobId?: string | null;
   state: MessageState;
   priority: number;
   deliveries: number;
@@ -29,55 +31,69 @@ export type Message = {
 export function MessagePage({ route }: { route: Route }) {
   const { target } = route;
   const request = { ...target, shard: route.number("shard"), id: route.get("id") ?? "" };
-  const message = usePolled<Message>("message", request);
-  const queue = usePolled<Queue>("queue", target).data;
-  const [outcome, setOutcome] = useState<{ id: string; text: string }>();
-  const change = (name: string, text: string) =>
-    call(name, request).then(() => setOutcome({ id: request.id, text }));
-  const redrive = useAction(() => change("message/redrive", "The message is ready again."));
-  const remove = () => change("message/remove", "The message is removed.");
-  const isChanged = outcome?.id === request.id;
-  const isDead = message.data?.state === "dead" && !isChanged;
-  const back = hrefOf("queue", target, { state: message.data?.state });
+  const message = useData<Message>("message", request, 1_000);
+  const queue = useData<Queue>("queue", target).reply;
   return (
     <>
       <Heading
         title={`Message ${request.id}`}
         detail={
           <>
-            In the queue <TargetLink target={target} href={back} />
+            In the queue{" "}
+            <TargetLink target={target} href={hrefOf("queue", target, { state: message.reply?.state })} />
           </>
         }
       >
-        {isDead && queue?.mayRedrive && <Button label="Run again" kind="primary" onClick={redrive.run} />}
-        {isDead && queue?.mayPurge && (
-          <DestroyButton label="Remove" title="Remove this message?" noun="message" onSubmit={remove}>
-            <p>No worker gets it again, and it cannot be brought back.</p>
-          </DestroyButton>
+        {message.reply && queue && (
+          <DeadLetterActions target={target} queue={queue} message={message.reply} />
         )}
       </Heading>
-      {redrive.notice}
-      {isChanged ? (
-        <Notice kind="good">
-          {outcome.text} <a href={back}>Back to the queue</a>
-        </Notice>
-      ) : (
-        <Loaded from={message}>
-          {(data) => <MessageContent message={data} load={() => download("message/download", request)} />}
-        </Loaded>
+      <Loaded from={message}>
+        {(reply) => <MessageContent message={reply} load={() => download("message/download", request)} />}
+      </Loaded>
+    </>
+  );
+}
+
+export function DeadLetterActions({
+  target,
+  queue,
+  message,
+}: {
+  target: Target;
+  queue: Queue;
+  message: Message;
+}) {
+  if (message.state !== "dead") return null;
+
+  const change = async (call: string, text: string) => {
+    await write(call, { ...target, shard: message.shard, id: message.id });
+    return <Outcome text={text} back={hrefOf("queue", target, { state: "dead" })} />;
+  };
+  const redrive = () => change("message/redrive", "The message is ready again.");
+  const remove = () => change("message/remove", "The message is removed.");
+  return (
+    <>
+      {queue.mayRedrive && <ActionButton label="Run again" kind="primary" onClick={redrive} />}
+      {queue.mayPurge && (
+        <DestroyButton label="Remove" title="Remove this message?" noun="message" onSubmit={remove}>
+          <p>No worker gets it again, and it cannot be brought back.</p>
+        </DestroyButton>
       )}
     </>
   );
 }
 
+export function Outcome({ text, back }: { text: string; back: string }) {
+  return (
+    <>
+      {text} <a href={back}>Back to the queue</a>
+    </>
+  );
+}
+
 /** A message's state, payload and headers. `load` fetches the whole payload. */
-export function MessageContent({
-  message,
-  load,
-}: {
-  message: Omit<Message, "shard">;
-  load: () => Promise<Blob>;
-}) {
+export function MessageContent({ message, load }: { message: Message; load: () => Promise<Blob> }) {
   const state = <Badge kind={message.state === "dead" ? "bad" : undefined}>{message.state}</Badge>;
   const time = (ms: number | null) => (ms === null ? NONE : duration(ms));
   return (
@@ -86,6 +102,11 @@ export function MessageContent({
         <Notice kind="warning">
           <strong>Why it is dead:</strong> <Value value={message.reason} />
         </Notice>
+      )}
+      {message.jobId && (
+        <p>
+          Job ID: <Name text={message.jobId} />
+        </p>
       )}
       <Facts
         facts={[

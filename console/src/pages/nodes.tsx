@@ -1,13 +1,14 @@
 // The page for finding hot spots and when they began. It shows the nodes, the heat map, the Raft
 // groups, and the partitions with their leaders and moves.
 
+import type { ComponentChildren } from "preact";
 import type { Cluster, History, Member, Overview, Partition } from "../api";
 import { HeatMap, WindowTabs, windowOf } from "../components/charts";
 import { Badge, Heading } from "../components/layout";
 import { Loaded, Notice } from "../components/notices";
 import { OffsetPager, PAGE_ROWS, Table } from "../components/table";
+import { useData } from "../data";
 import { bytes, count, counted, duration, latency, NONE, sentence } from "../format";
-import { usePolled } from "../polling";
 import type { Route } from "../route";
 import { Hints, RaftGroups } from "./raft-groups";
 
@@ -19,9 +20,9 @@ export function isReplaced(member: Member): boolean {
 }
 
 export function NodesPage({ route }: { route: Route }) {
-  const overview = usePolled<Overview>("overview", {}, { everyMs: 2_000 });
-  const history = usePolled<History>("history", { window: windowOf(route), rows: true }, { everyMs: 4_000 });
-  const partitions = usePolled<Partition[]>("partitions", {}, { everyMs: 2_000 });
+  const overview = useData<Overview>("overview", {}, 2_000);
+  const history = useData<History>("history", { window: windowOf(route), rows: true }, 4_000);
+  const partitions = useData<Partition[]>("partitions", {}, 2_000);
   return (
     <>
       <Heading title="Nodes and partitions">
@@ -33,10 +34,12 @@ export function NodesPage({ route }: { route: Route }) {
             <Moves cluster={cluster} />
             <Hints cluster={cluster} hints={hints} />
             <NodeTable members={cluster.members} />
-            {history.data && <HeatMap history={history.data} />}
+            <Loaded from={history}>{(reply) => <HeatMap history={reply} />}</Loaded>
             <RaftGroups cluster={cluster} />
             <h2>Partitions: those that need attention, then the busiest</h2>
-            {partitions.data && <PartitionTable route={route} cluster={cluster} rows={partitions.data} />}
+            <Loaded from={partitions}>
+              {(rows) => <PartitionTable route={route} cluster={cluster} rows={rows} />}
+            </Loaded>
           </>
         )}
       </Loaded>
@@ -66,6 +69,9 @@ function NodeTable({ members }: { members: Member[] }) {
   };
   const disk = ({ diskFreeBytes: free, diskIsShort, diskTotalBytes }: Member) =>
     diskIsShort ? <Badge kind="bad">only {bytes(free)}</Badge> : diskTotalBytes ? bytes(free) : NONE;
+  // The figures of a node that is down would be guesses, or out of date.
+  const ifAlive = (cell: (member: Member) => ComponentChildren) => (member: Member) =>
+    member.alive ? cell(member) : <span class="muted">unknown</span>;
   return (
     <Table
       label="Nodes"
@@ -78,11 +84,11 @@ function NodeTable({ members }: { members: Member[] }) {
         ["Version", (member) => member.version || NONE],
         ["Leaders", (member) => member.leaders, "number"],
         ["Replicas", (member) => member.replicas, "number"],
-        ["Commands/s", (member) => count(member.commandsPerSecond), "number"],
-        ["p99", (member) => latency(member.p99Us), "number"],
-        ["Clients", (member) => count(member.connections), "number"],
-        ["Data", (member) => bytes(member.dataBytes), "number"],
-        ["Disk free", disk, "number"],
+        ["Commands/s", ifAlive((member) => count(member.commandsPerSecond)), "number"],
+        ["p99", ifAlive((member) => latency(member.p99Us)), "number"],
+        ["Clients", ifAlive((member) => count(member.connections)), "number"],
+        ["Data", ifAlive((member) => bytes(member.dataBytes)), "number"],
+        ["Disk free", ifAlive(disk), "number"],
       ]}
     />
   );

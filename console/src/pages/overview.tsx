@@ -1,67 +1,61 @@
 // The overview page: health, load, and the backlog in queues and topics.
 
-import type { Gaps, GroupBacklog, History, Overview, QueueBacklog, Target } from "../api";
+import type { GroupBacklog, History, Overview, QueueBacklog, Rows, Target } from "../api";
 import { LineChart, WindowTabs, windowOf } from "../components/charts";
 import { Facts, Heading, TargetLink } from "../components/layout";
 import { Loaded, Notice } from "../components/notices";
-import { Table } from "../components/table";
+import { LoadedTable } from "../components/table";
 import { Name } from "../components/text";
+import { type Data, useData } from "../data";
 import { bytes, count, counted, duration, latency, NONE, sentence } from "../format";
-import { usePolled } from "../polling";
 import { href, hrefOf, type Route } from "../route";
 import { isReplaced, Moves } from "./nodes";
 import { QueueTable } from "./queues";
 import { Hints } from "./raft-groups";
 
-type Backlog = Gaps & { queues: QueueBacklog[]; groups: GroupBacklog[] };
-
 export function OverviewPage({ route }: { route: Route }) {
-  const overview = usePolled<Overview>("overview", {}, { everyMs: 2_000 });
-  const history = usePolled<History>("history", { window: windowOf(route) }, { everyMs: 2_000 });
-  const backlog = usePolled<Backlog>("backlog", {}, { everyMs: 3_000 });
-  const nothing = (what: string) => (backlog.data?.gaps.length ? `No ${what} found so far.` : `No ${what}.`);
+  const overview = useData<Overview>("overview", {}, 2_000);
+  const history = useData<History>("history", { window: windowOf(route) }, 2_000);
+  const queues = useData<Rows<QueueBacklog>>("backlog/queues");
+  const groups = useData<Rows<GroupBacklog>>("backlog/groups");
   return (
     <>
       <Heading title="Overview">
         <WindowTabs route={route} />
       </Heading>
-      <Loaded from={overview}>{(data) => <Health {...data} />}</Loaded>
-      {history.data && <Load history={history.data} />}
-      {!overview.error && (
-        <Loaded from={backlog}>
-          {({ queues, groups }) => (
-            <div class="columns">
-              <div>
-                <h2>Queues with the most dead and waiting messages</h2>
-                <QueueTable rows={queues} empty={nothing("queues")} />
-              </div>
-              <div>
-                <h2>Groups that are furthest behind</h2>
-                <GroupTable rows={groups} empty={nothing("consumer groups")} />
-              </div>
-            </div>
-          )}
-        </Loaded>
-      )}
+      <Loaded from={overview}>{(reply) => <Health {...reply} isOld={overview.isOld} />}</Loaded>
+      {overview.reply && <Loaded from={history}>{(reply) => <Load history={reply} />}</Loaded>}
+      <div class="columns">
+        <div>
+          <h2>Queues with the most dead and waiting messages</h2>
+          <QueueTable from={queues} empty="No queues." />
+        </div>
+        <div>
+          <h2>Groups that are furthest behind</h2>
+          <GroupTable from={groups} />
+        </div>
+      </div>
     </>
   );
 }
 
-function Health({ cluster, problems, hints }: Overview) {
+function Health({ cluster, problems, hints, isOld }: Overview & { isOld: boolean }) {
   const members = cluster.members.filter((member) => !isReplaced(member));
+  const alive = members.filter((member) => member.alive);
   const sum = (values: number[]) => values.reduce((total, value) => total + value, 0);
-  const known = members.filter((member) => member.alive && member.diskTotalBytes > 0);
+  const known = alive.filter((member) => member.diskTotalBytes > 0);
   const used = known.map((member) => 1 - member.diskFreeBytes / member.diskTotalBytes);
   const full = known.filter((member) => member.diskIsShort).map((member) => member.name);
   return (
     <>
-      {problems.length === 0 ? (
+      {problems.length === 0 && !isOld && (
         <Notice kind="good">
           <strong>The cluster is healthy.</strong> {counted(cluster.partitions, "partition")}, each with{" "}
           {counted(cluster.replicationFactor, "replica")}, in{" "}
           {counted(cluster.raftGroups.length, "Raft group")}.
         </Notice>
-      ) : (
+      )}
+      {problems.length > 0 && (
         <Notice kind="bad">
           <ul>
             {problems.map(({ what, advice }) => (
@@ -84,11 +78,11 @@ function Health({ cluster, problems, hints }: Overview) {
       <Facts
         asTiles
         facts={[
-          ["Nodes up", `${members.filter((member) => member.alive).length} of ${members.length}`],
+          ["Nodes up", `${alive.length} of ${members.length}`],
           ["Commands/s", count(sum(members.map((member) => member.commandsPerSecond)))],
           ["Latency, p99", latency(Math.max(...members.map((member) => member.p99Us)))],
           ["Clients", count(sum(members.map((member) => member.connections)))],
-          ["Data, all replicas", bytes(sum(members.map((member) => member.dataBytes)))],
+          ["Data, live replicas", bytes(sum(alive.map((member) => member.dataBytes)))],
           ["Fullest disk", used.length ? `${Math.round(100 * Math.max(...used))}%` : NONE],
         ]}
       />
@@ -118,14 +112,14 @@ function Load({ history }: { history: History }) {
   );
 }
 
-function GroupTable({ rows, empty }: { rows: GroupBacklog[]; empty: string }) {
+function GroupTable({ from }: { from: Data<Rows<GroupBacklog>> }) {
   const topic = (target: Target) => <TargetLink target={target} href={hrefOf("topic", target)} />;
   return (
-    <Table
+    <LoadedTable
       label="Groups"
-      rows={rows}
+      from={from}
       id={(row) => JSON.stringify([row.database, row.topic, row.name])}
-      empty={empty}
+      empty="No consumer groups."
       columns={[
         ["Topic or stream", (row) => topic({ database: row.database, name: row.topic }), "wide"],
         ["Group", (row) => <Name text={row.name} />, "wide"],

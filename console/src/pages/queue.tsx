@@ -1,18 +1,28 @@
 // The page for one queue: its messages by state, their failure reasons, and its settings.
 
-import { useRef, useState } from "preact/hooks";
-import { call, type Excerpt, type Gaps, type MessageState, type Page } from "../api";
-import { DestroyButton, Field, useAction, type Values } from "../components/forms";
-import { Button, Facts, Heading, type Tab, Tabs } from "../components/layout";
+import { useRef } from "preact/hooks";
+import {
+  type Excerpt,
+  type Expiry,
+  type Gaps,
+  type MessageState,
+  type Page,
+  type Target,
+  write,
+} from "../api";
+import { ActionButton, DeleteButton, DestroyButton } from "../components/changes";
+import { Field, type Values } from "../components/forms";
+import { Facts, Heading, Redirect, type Tab, Tabs } from "../components/layout";
 import { Loaded, Notice } from "../components/notices";
 import { PagedTable } from "../components/table";
-import { Name, Value } from "../components/text";
-import { bytes, count, counted, duration } from "../format";
-import { usePolled } from "../polling";
+import { Name } from "../components/text";
+import { Value } from "../components/value";
+import { useData } from "../data";
+import { bytes, count, counted, duration, expiryText } from "../format";
 import { href, hrefOf, type Route } from "../route";
 import { JobSearch } from "./job";
 import type { Message } from "./message";
-import { DeadMessages } from "./redrive";
+import { DeadMessages, reasonFilter } from "./redrive";
 
 const STATES: MessageState[] = ["ready", "leased", "delayed", "dead"];
 const WAIT_TITLES: { [State in MessageState]?: string } = { leased: "Lease ends in", delayed: "Ready in" };
@@ -23,6 +33,9 @@ type Counts = Record<MessageState, number>;
 
 export type Queue = Gaps & {
   exists: boolean;
+  /** The name of the queue to which this key belongs, if it is only a shard. */
+  shardOf: string | null;
+  expiry: Expiry;
   counts: Counts;
   settings: [string, number][];
   isPaused: boolean;
@@ -33,71 +46,87 @@ export type Queue = Gaps & {
   mayCancel: boolean;
   mayRedrive: boolean;
   mayPurge: boolean;
+  mayDelete: boolean;
 };
 
 export function QueuePage({ route }: { route: Route }) {
   const { target } = route;
-  const queue = usePolled<Queue>("queue", target, { everyMs: 1_000 });
-  const state = STATES.find((state) => state === route.get("state")) ?? "ready";
-  const [purged, setPurged] = useState<number>();
-  const purge = async ({ confirmation }: Values) => {
-    setPurged((await call<{ removed: number }>("queue/purge", { ...target, confirmation })).removed);
-    queue.reload();
-  };
-  const setPaused = useAction((paused: boolean) =>
-    call("queue/pause", { ...target, paused }).then(queue.reload),
-  );
-  const label = (counts: Counts, own: MessageState) => (
-    <>
-      {own} <strong>{count(counts[own])}</strong>
-    </>
-  );
-  const tabs = (counts: Counts) =>
-    STATES.map((own): Tab => [label(counts, own), hrefOf("queue", target, { state: own }), own === state]);
+  const queue = useData<Queue>("queue", target, 1_000);
+  const { reply } = queue;
+  if (reply?.shardOf != null) return <Redirect to={hrefOf("queue", { ...target, name: reply.shardOf })} />;
+
+  const expiry = reply?.expiry ? `, ${expiryText(reply.expiry)}` : "";
   return (
     <>
-      <Heading title={target.name} detail={`Queue in database ${target.database}`}>
-        {queue.data?.mayConfigure && queue.data.exists && (
-          <Button
-            label={queue.data.isPaused ? "Resume queue" : "Pause queue"}
-            onClick={() => setPaused.run(!queue.data?.isPaused)}
-          />
-        )}
-        {queue.data?.mayPurge && queue.data.exists && (
-          <DestroyButton label="Purge" title="Remove all messages?" noun="queue" onSubmit={purge}>
-            <p>
-              Ready, leased, delayed and dead messages of <Name text={target.name} /> are removed for good.
-              Its settings stay.
-            </p>
-            <Field label="Type the name of the queue" name="confirmation" />
-          </DestroyButton>
-        )}
+      <Heading title={target.name} detail={`Queue in database ${target.database}${expiry}`}>
+        {reply?.exists && <QueueActions target={target} queue={reply} />}
       </Heading>
-      {setPaused.notice}
-      {purged !== undefined && <Notice kind="good">Removed {counted(purged, "message")}.</Notice>}
-      <Loaded from={queue}>
-        {({ exists, counts, settings, isPaused, schedule, mayFind, mayCancel, mayRedrive }) => (
-          <>
-            {!exists && (
-              <Notice kind="warning">This queue has no messages and no settings. Check its name.</Notice>
-            )}
-            {isPaused ? (
-              <Notice kind="warning">
-                This queue is paused. Producers can push, but workers receive no messages.
-              </Notice>
-            ) : (
-              <Workers counts={counts} />
-            )}
-            <Tabs label="States" tabs={tabs(counts)} />
-            {state === "dead" && <DeadMessages route={route} dead={counts.dead} mayRedrive={mayRedrive} />}
-            <Messages route={route} state={state} version={String(counts[state])} />
-            {(mayFind || mayCancel) && <JobSearch target={target} />}
-            {schedule && <Schedule {...schedule} />}
-            <h2>Settings</h2>
-            <Facts facts={settings.map(([name, value]) => [name, count(value)])} />
-          </>
-        )}
-      </Loaded>
+      <Loaded from={queue}>{(reply) => <Content route={route} queue={reply} isOld={queue.isOld} />}</Loaded>
+    </>
+  );
+}
+
+function QueueActions({ target, queue }: { target: Target; queue: Queue }) {
+  const toggle = async () => {
+    await write("queue/pause", { ...target, paused: !queue.isPaused });
+  };
+  const purge = async ({ confirmation }: Values) => {
+    const { removed } = await write<{ removed: number }>("queue/purge", { ...target, confirmation });
+    return `Removed ${counted(removed, "message")}.`;
+  };
+  return (
+    <>
+      {queue.mayConfigure && (
+        <ActionButton label={queue.isPaused ? "Resume queue" : "Pause queue"} onClick={toggle} />
+      )}
+      {queue.mayPurge && (
+        <DestroyButton label="Purge" title="Remove all messages?" noun="queue" onSubmit={purge}>
+          <p>
+            Ready, leased, delayed and dead messages of <Name text={target.name} /> are removed permanently.
+            Its settings stay.
+          </p>
+          <Field label="Type the name of the queue" name="confirmation" />
+        </DestroyButton>
+      )}
+      {queue.mayDelete && (
+        <DeleteButton target={target} noun="queue" page="queue" contents="messages and settings" />
+      )}
+    </>
+  );
+}
+
+function Content({ route, queue, isOld }: { route: Route; queue: Queue; isOld: boolean }) {
+  const { target } = route;
+  const { counts, schedule } = queue;
+  const state = STATES.find((state) => state === route.get("state")) ?? "ready";
+  const tabs = STATES.map((own): Tab => {
+    const label = (
+      <>
+        {own} <strong>{count(counts[own])}</strong>
+      </>
+    );
+    return [label, hrefOf("queue", target, { state: own }), own === state];
+  });
+  return (
+    <>
+      {!queue.exists && (
+        <Notice kind="warning">This queue has no messages and no settings. Check its name.</Notice>
+      )}
+      {queue.isPaused && (
+        <Notice kind="warning">
+          This queue is paused. Producers can push, but workers receive no messages.
+        </Notice>
+      )}
+      {!queue.isPaused && !isOld && <Workers counts={counts} />}
+      <div class="row spread">
+        <Tabs label="States" tabs={tabs} />
+        {(queue.mayFind || queue.mayCancel) && <JobSearch target={target} />}
+      </div>
+      {state === "dead" && <DeadMessages route={route} dead={counts.dead} mayRedrive={queue.mayRedrive} />}
+      <Messages route={route} state={state} />
+      {schedule && <Schedule {...schedule} />}
+      <h2>Settings</h2>
+      <Facts facts={queue.settings.map(([name, value]) => [name, count(value)])} />
     </>
   );
 }
@@ -131,9 +160,10 @@ function Workers({ counts }: { counts: Counts }) {
   return <Notice kind="warning">Messages are waiting, and no worker seems to take them.</Notice>;
 }
 
-function Messages({ route, state, version }: { route: Route; state: MessageState; version: string }) {
-  const request = { ...route.target, state, reason: route.get("reason"), from: route.get("from") };
-  const page = usePolled<Page<Message>>("queue/messages", request, { everyMs: 5_000, version });
+function Messages({ route, state }: { route: Route; state: MessageState }) {
+  const request = { ...route.target, ...reasonFilter(route), state, from: route.get("from") };
+  const page = useData<Page<Message>>("queue/messages", request, 2_000);
+  const hasJobIds = page.reply?.rows.some((row) => row.jobId) ?? false;
   const wait = WAIT_TITLES[state];
   const link = ({ id, shard }: Message) => <a href={href("message", { ...route.target, shard, id })}>{id}</a>;
   const payload = (row: Message) =>
@@ -144,11 +174,10 @@ function Messages({ route, state, version }: { route: Route; state: MessageState
       route={route}
       from={page}
       id={(row) => `${row.shard} ${row.id}`}
-      empty={({ next, gaps }) =>
-        next !== null || gaps.length ? "No such messages found so far." : `No such ${state} messages.`
-      }
+      empty={`No such ${state} messages.`}
       columns={[
         ["Message", link],
+        hasJobIds && ["Job ID", (row) => row.jobId && <Name text={row.jobId} />, "wide"],
         state === "dead" && ["Reason", (row) => <Name text={row.reason?.text ?? ""} />, "wide"],
         ["Payload begins with", (row) => <span class="value">{payload(row)}</span>, "wide"],
         ["Size", (row) => bytes(row.bytes), "number"],

@@ -1,8 +1,9 @@
 // The page that lists all queues with their counts of waiting and failed messages.
 
-import type { QueueBacklog } from "../api";
+import type { QueueBacklog, Rows } from "../api";
 import { Badge, Heading, TargetLink } from "../components/layout";
-import { Catalog, Table } from "../components/table";
+import { Catalog, LoadedTable } from "../components/table";
+import type { Data } from "../data";
 import { count } from "../format";
 import { href, hrefOf, type Route } from "../route";
 
@@ -14,9 +15,7 @@ export function QueuesPage({ route }: { route: Route }) {
     <>
       <Heading title="Queues" detail="Those with the most dead messages come first." />
       <Catalog<QueueBacklog> route={route} call="queues">
-        {({ rows, gaps }) => (
-          <QueueTable rows={rows} empty={gaps.length ? "No queues found so far." : none} />
-        )}
+        {(listing) => <QueueTable from={listing} empty={none} />}
       </Catalog>
     </>
   );
@@ -33,7 +32,7 @@ function deadHref(row: QueueBacklog): string {
     : hrefOf("queue", row, { state: "dead" });
 }
 
-export function QueueTable({ rows, empty }: { rows: QueueBacklog[]; empty: string }) {
+export function QueueTable({ from, empty }: { from: Data<Rows<QueueBacklog>>; empty: string }) {
   const name = (row: QueueBacklog) => (
     <>
       <TargetLink target={row} href={queueHref(row)} />
@@ -52,9 +51,9 @@ export function QueueTable({ rows, empty }: { rows: QueueBacklog[]; empty: strin
       </a>
     );
   return (
-    <Table
+    <LoadedTable
       label="Queues"
-      rows={rows}
+      from={from}
       id={(row) => `${row.database} ${row.name}`}
       empty={empty}
       columns={[

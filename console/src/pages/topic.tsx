@@ -1,21 +1,27 @@
 // The page for one topic or stream: its consumer groups with their lag, and its entries, either
 // live or starting at a given time.
 
-import type { ConsumerGroup, Excerpt, Gaps, Page, Target } from "../api";
-import { command, download } from "../api";
+import type { ConsumerGroup, Excerpt, Expiry, Gaps, Page, Target } from "../api";
+import { downloadValue } from "../commands";
+import { DeleteButton } from "../components/changes";
 import { Field, type Values, withValues } from "../components/forms";
-import { Badge, Facts, Heading, type Tab, Tabs } from "../components/layout";
-import { Loaded } from "../components/notices";
+import { Badge, Facts, Heading, type Tab, Tabs, TargetLink } from "../components/layout";
+import { Loaded, Notice } from "../components/notices";
 import { PagedTable, Table } from "../components/table";
-import { Name, pairs, Value } from "../components/text";
-import { bytes, count, counted, dateTime, duration, NONE } from "../format";
-import { usePolled } from "../polling";
-import { go, type Route } from "../route";
+import { Name, pairs } from "../components/text";
+import { Value } from "../components/value";
+import { useData } from "../data";
+import { bytes, count, counted, dateTime, duration, expiryText, NONE } from "../format";
+import { go, hrefOf, type Route } from "../route";
 
 type Position = { owner: string | null; position: string; lag: number | null; lagMs: number | null };
 type Group = ConsumerGroup & { pending: number | null; shards: Position[] };
 type Topic = Gaps & {
   type: "topic" | "stream";
+  /** The name of the topic to which this stream belongs, if it is a shard. */
+  shardOf: string | null;
+  expiry: Expiry;
+  mayDelete: boolean;
   limits: [string, number][];
   /** `null` for a shard that could not be read. */
   shards: ({ entries: number; bytes: number; lastId: string } | null)[];
@@ -26,11 +32,29 @@ type Entry = { id: string; shard: number; key: Excerpt | null; fields: Excerpt[]
 
 export function TopicPage({ route }: { route: Route }) {
   const { target } = route;
-  const topic = usePolled<Topic>("topic", target, { everyMs: 1_000 });
-  const type = topic.data?.type === "stream" ? "Stream" : "Topic";
+  const topic = useData<Topic>("topic", target, 1_000);
+  const { reply } = topic;
+  const parent = reply?.shardOf != null && { ...target, name: reply.shardOf };
+  const detail = reply && (
+    <>
+      {reply.type === "stream" ? "Stream" : "Topic"} in database {target.database}
+      {reply.expiry && `, ${expiryText(reply.expiry)}`}
+      {parent && ", a shard of "}
+      {parent && <TargetLink target={parent} href={hrefOf("topic", parent)} />}
+    </>
+  );
   return (
     <>
-      <Heading title={target.name} detail={topic.data && `${type} in database ${target.database}`} />
+      <Heading title={target.name} detail={detail}>
+        {reply?.mayDelete && !parent && (
+          <DeleteButton
+            target={target}
+            noun={reply.type}
+            page="topic"
+            contents="entries and consumer groups"
+          />
+        )}
+      </Heading>
       <Loaded from={topic}>{(data) => <Content route={route} topic={data} />}</Loaded>
     </>
   );
@@ -39,6 +63,7 @@ export function TopicPage({ route }: { route: Route }) {
 function Content({ route, topic }: { route: Route; topic: Topic }) {
   const sum = (field: "entries" | "bytes") => topic.shards.reduce((sum, it) => sum + (it?.[field] ?? 0), 0);
   const limits = topic.limits.filter(([, value]) => value > 0);
+  const isStream = topic.type === "stream";
   return (
     <>
       <Facts
@@ -49,7 +74,14 @@ function Content({ route, topic }: { route: Route; topic: Topic }) {
           ...limits.map(([name, value]): [string, string] => [name, count(value)]),
         ]}
       />
-      {topic.groups && <Groups route={route} groups={topic.groups} isStream={topic.type === "stream"} />}
+      <h2>Consumer groups</h2>
+      {topic.groups ? (
+        <Groups route={route} groups={topic.groups} isStream={isStream} />
+      ) : (
+        <Notice kind="warning">
+          You have no permissions to run {isStream ? "XINFO GROUPS" : "T.GROUPS"} here.
+        </Notice>
+      )}
       <Entries route={route} topic={topic} />
     </>
   );
@@ -66,7 +98,6 @@ function Groups({ route, groups, isStream }: { route: Route; groups: Group[]; is
     group.members === 0 && group.lag > 0 ? <Badge kind="warning">none</Badge> : group.members;
   return (
     <>
-      <h2>Consumer groups</h2>
       <Table
         label="Consumer groups"
         rows={groups}
@@ -98,12 +129,17 @@ function Groups({ route, groups, isStream }: { route: Route; groups: Group[]; is
 }
 
 function Entries({ route, topic }: { route: Route; topic: Topic }) {
-  const [target, from, oldestFirst] = [route.target, route.get("from"), route.get("order") === "oldest"];
-  // The live tail is the newest page. It is reloaded whenever a shard grows, becomes unavailable or
-  // comes back.
+  const { target } = route;
+  const from = route.get("from");
+  const oldestFirst = route.get("order") === "oldest";
+
+  // The live tail is the newest page.
   const isLive = from === undefined && !oldestFirst;
-  const version = topic.shards.map((shard) => (isLive ? shard?.lastId : shard !== null)).join();
-  const page = usePolled<Page<Entry>>("topic/entries", { ...target, from, oldestFirst }, { version });
+  const page = useData<Page<Entry>>(
+    "topic/entries",
+    { ...target, from, oldestFirst },
+    isLive ? 1_000 : 5_000,
+  );
   const tabs: Tab[] = [
     ["Live, newest first", route.with({ order: null, from: null }), isLive],
     ["Oldest first", route.with({ order: "oldest", from: null }), oldestFirst],
@@ -126,14 +162,12 @@ function Entries({ route, topic }: { route: Route; topic: Topic }) {
         route={route}
         from={page}
         id={(entry) => `${entry.shard} ${entry.id}`}
-        empty={({ gaps }) =>
-          gaps.length ? "No entries in the shards that could be read." : "No entries here."
-        }
+        empty="No entries here."
         columns={[
           ["Time", (entry) => dateTime(Number.parseInt(entry.id, 10))],
           ["Id", (entry) => entry.id],
           topic.type === "topic" && ["Shard", (entry) => entry.shard, "number"],
-          topic.type === "topic" && ["Key", (entry) => entry.key && <Name text={entry.key.text} />],
+          topic.type === "topic" && ["Key", (entry) => entry.key && <Name text={entry.key.text} />, "short"],
           ["Fields", (entry) => <Fields entry={entry} stream={stream(entry)} />, "wide"],
         ]}
       />
@@ -142,8 +176,7 @@ function Entries({ route, topic }: { route: Route; topic: Topic }) {
 }
 
 function Fields({ entry, stream }: { entry: Entry; stream: Target }) {
-  const load = (at: number) => () =>
-    download("key/download", { ...command(stream, "XRANGE", entry.id, entry.id), path: [0, 1, at] });
+  const load = (at: number) => () => downloadValue(stream, ["XRANGE", entry.id, entry.id], [0, 1, at]);
   return (
     <div class="fields">
       {pairs(entry.fields).map(([name, value], at) => (

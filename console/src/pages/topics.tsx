@@ -2,7 +2,7 @@
 
 import type { GroupBacklog, Target } from "../api";
 import { Badge, Heading, TargetLink } from "../components/layout";
-import { Catalog, Table } from "../components/table";
+import { Catalog, LoadedTable } from "../components/table";
 import { bytes, count, duration, NONE } from "../format";
 import { hrefOf, type Route } from "../route";
 
@@ -24,12 +24,12 @@ export function TopicsPage({ route }: { route: Route }) {
     <>
       <Heading title="Topics and streams" />
       <Catalog<Row> route={route} call="topics">
-        {({ rows, gaps }) => (
-          <Table
+        {(listing) => (
+          <LoadedTable
             label="Topics and streams"
-            rows={rows}
+            from={listing}
             id={(row) => `${row.database} ${row.name}`}
-            empty={gaps.length ? "None found so far." : none}
+            empty={none}
             columns={[
               ["Name", (row) => <TargetLink target={row} href={hrefOf("topic", row)} />, "wide"],
               ["Type", (row) => <Badge>{row.type}</Badge>],

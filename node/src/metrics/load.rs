@@ -46,13 +46,14 @@ pub(crate) async fn measure(
         let seconds = std::mem::replace(&mut since, Instant::now()).elapsed().as_secs_f64();
         let rate = |count: u64| (count as f64 / seconds).round();
         let busy_seconds = totals.busy.saturating_sub(before.busy).as_secs_f64();
+        let latency = std::array::from_fn(|at| totals.latency[at] - before.latency[at]);
 
         metrics.loops_busy_seconds.inc_by(busy_seconds);
         cluster_view.set_own_load(NodeLoad {
             commands_per_second: rate(totals.calls - before.calls) as u64,
             transactions_per_second: rate(totals.transactions - before.transactions) as u32,
             spanning_per_second: rate(totals.spanning - before.spanning) as u32,
-            p99_us: p99_us(std::array::from_fn(|at| totals.latency[at] - before.latency[at])),
+            p99_us: p99_us(latency, stats.take_recent_max_us()),
             connections: stats.connections(),
             routed_commands_per_second: rate(totals.routed - before.routed) as u64,
             busy_percent: (busy_seconds / seconds * 100.0) as u32,
@@ -81,8 +82,8 @@ impl Totals {
     }
 }
 
-fn p99_us(buckets: Buckets) -> u64 {
-    percentile_us(&buckets, 990)
+fn p99_us(buckets: Buckets, max_us: u64) -> u64 {
+    percentile_us(&buckets, 990, max_us)
 }
 
 #[cfg(test)]
@@ -90,15 +91,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn percentile_falls_within_its_bucket() {
-        let p99 = |counts: &[(usize, u64)]| {
+    fn percentile_falls_within_its_bucket_and_never_exceeds_the_longest_latency() {
+        let p99 = |counts: &[(usize, u64)], max_us| {
             let mut buckets = Buckets::default();
             counts.iter().for_each(|(at, count)| buckets[*at] = *count);
-            p99_us(buckets)
+            p99_us(buckets, max_us)
         };
-        assert_eq!(p99(&[]), 0);
-        assert_eq!(p99(&[(0, 99), (9, 1)]), 100);
-        assert_eq!(p99(&[(0, 98), (4, 2)]), 1_750);
-        assert_eq!(p99(&[(LATENCY_BOUNDS_US.len(), 1)]), 5_000_000);
+        assert_eq!(p99(&[], 0), 0);
+        assert_eq!(p99(&[(0, 99), (9, 1)], 90_000), 100);
+        assert_eq!(p99(&[(0, 98), (4, 2)], 2_500), 1_750);
+        assert_eq!(p99(&[(0, 9), (13, 1)], 1_200_000), 1_200_000);
+        assert_eq!(p99(&[(LATENCY_BOUNDS_US.len(), 1)], 9_000_000), 9_000_000);
     }
 }

@@ -203,7 +203,9 @@ pub(super) fn open(node: &Node, console_slot: ConsoleSlot) -> Result<Ports, Serv
         key_families: settings.key_families.clone(),
     });
     if settings.is_standalone && node.bootstrap.phase == Phase::Forming {
-        ports.forming.spawn(standalone::form(admin_handler.clone(), settings.bootstrap_file.clone()));
+        ports
+            .forming
+            .spawn(standalone::form(admin_handler.clone(), settings.bootstrap_file.clone()));
     }
 
     let console = start_console(node, admin_handler.clone(), services.clone());

@@ -3,6 +3,9 @@
 //! Every write to a key changes the key's record, because transactions detect conflicts by it. The
 //! keyspace events only supply the names of the changes. Flushes and optimistic transactions record
 //! no events when they are applied.
+//!
+//! A transaction's change is listed at the time of its prepare, although a later entry applies it.
+//! A restore to any time between the two may already [include it](super::cut).
 
 use std::path::Path;
 
@@ -135,12 +138,21 @@ impl History<'_> {
         }
 
         let mut index = snapshot.index;
+        let mut writer = state.transactions.writer_of(self.key);
+        let mut prepared_at = state.last_time;
         log.entries(partition, |entry, _| {
             let mut event_log = EventLog { is_enabled: true, ..EventLog::default() };
             scratch.apply_with_events(partition, &mut state, [entry], &mut event_log)?;
             let time = state.last_time;
             let before =
                 std::mem::replace(&mut record, self.live_record(&scratch, partition, time)?);
+
+            let changed_at = if writer.is_some() { prepared_at } else { time };
+            let next_writer = state.transactions.writer_of(self.key);
+            if next_writer != writer {
+                writer = next_writer;
+                prepared_at = time;
+            }
 
             index += 1;
             let position = Some(Listed { time, index });
@@ -149,7 +161,7 @@ impl History<'_> {
             }
             self.listed = position;
             let before = self.expire(before, time)?;
-            self.add_entry(before.as_ref(), record.as_ref(), &event_log, time)
+            self.add_entry(before.as_ref(), record.as_ref(), &event_log, changed_at)
         })?;
 
         if is_last {

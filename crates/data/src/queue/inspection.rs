@@ -67,6 +67,9 @@ pub enum Inspection {
     /// and an `Array` of some of the matching reasons. Each reason is an `Array` of its truncated
     /// text (`Bytes`) and its count (`Int`).
     Reasons { containing: Bytes } = 3,
+    /// Returns an `Array` with the truncated deduplication id (`Bytes`) of each message, or `Nil`
+    /// if it has none or the id was not found. Nodes below feature level 6 do not know this read.
+    JobIds { ids: Vec<u64> } = 4,
 }
 
 impl MessageState {
@@ -91,7 +94,7 @@ impl Inspection {
             Inspection::List { reason, .. } | Inspection::Reasons { containing: reason } => {
                 check_name(reason)
             }
-            Inspection::Message { .. } => Ok(()),
+            Inspection::Message { .. } | Inspection::JobIds { .. } => Ok(()),
         }
     }
 }

@@ -214,6 +214,11 @@ impl Holder {
         Holder { until: u64::MAX, id }
     }
 
+    pub fn parse(value: &[u8]) -> Option<Self> {
+        let (until, id) = value.split_first_chunk::<8>()?;
+        Some(Holder { until: u64::from_be_bytes(*until), id: id_of(id) })
+    }
+
     pub fn is_unique(self) -> bool {
         self.until == u64::MAX
     }
@@ -353,9 +358,7 @@ pub(super) fn load_status(queue: &dyn Elements, id: u64) -> Result<Option<Status
 
 /// Loads the row of a deduplication id, even if its time has passed.
 pub(super) fn load_holder(queue: &dyn Elements, name: &[u8]) -> Result<Option<Holder>> {
-    let Some(value) = queue.get(&deduplication(name))? else { return Ok(None) };
-    let parts = value.split_first_chunk::<8>();
-    Ok(parts.map(|(until, id)| Holder { until: u64::from_be_bytes(*until), id: id_of(id) }))
+    Ok(queue.get(&deduplication(name))?.and_then(|value| Holder::parse(&value)))
 }
 
 /// Loads the id index's row for a deduplication id.

@@ -181,6 +181,14 @@ impl TransactionTable {
         self.entries.values().any(|entry| !entry.locked.is_empty() || entry.is_flush())
     }
 
+    /// Returns the prepared transaction that changes `key` if it commits.
+    pub fn writer_of(&self, key: &[u8]) -> Option<TransactionId> {
+        let mut prepared = self.entries.iter().filter(|(_, entry)| entry.phase == Phase::Prepared);
+        let (id, _) =
+            prepared.find(|(_, entry)| entry.changed.contains(key) || entry.flushes(key))?;
+        Some(*id)
+    }
+
     /// Returns whether `key` is locked against modification.
     pub fn is_locked(&self, key: &[u8]) -> bool {
         self.entries

@@ -206,12 +206,15 @@ impl<'a> Keyspace<'a> {
         if is_restoring { Err(Refusal::Restoring.into()) } else { Ok(Some(replies)) }
     }
 
-    /// Runs a command without a connection and returns its reply in RESP2 form. Returns `None` if
-    /// the version of a `watched` key has changed.
-    pub async fn call(&self, call: Call, watched: Vec<(Bytes, u64)>) -> Option<Value> {
-        let exec = Content::Exec(Exec { steps: vec![Step::Call(call)], watched });
+    /// Runs commands as one `EXEC` without a connection. Returns the first error, or else the last
+    /// reply, in RESP2 form. Returns `None` if the version of a `watched` key has changed.
+    pub async fn call(&self, calls: Vec<Call>, watched: Vec<(Bytes, u64)>) -> Option<Value> {
+        let steps = calls.into_iter().map(Step::Call).collect();
+        let exec = Content::Exec(Exec { steps, watched });
         match self.run_batch(vec![exec]).await.remove(0).decoded(Protocol::Resp2)? {
-            Value::Array(mut replies) => replies.pop(),
+            Value::Array(replies) => {
+                replies.into_iter().reduce(|kept, next| if kept.is_error() { kept } else { next })
+            }
             error @ Value::Error(_) => Some(error),
             _ => None,
         }

@@ -1,7 +1,7 @@
 //! API calls about the whole cluster. Except for the backlog, they are served from this node's
 //! local knowledge, so they work even without a quorum.
 
-use flin_proto::admin::Cluster;
+use flin_proto::admin::{Backlog, Cluster};
 use flin_proto::health::Problem;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use super::call::Call;
 use super::error::{ApiError, ApiResult};
 use super::history::Window;
-use super::queues::mark_paused;
+use super::queues::{COUNT_COMMANDS, mark_paused};
 use crate::api::auth::redact_status;
 use crate::api::grpc::admin::Administration as _;
 
@@ -58,14 +58,20 @@ pub(super) async fn partitions(call: &Call) -> ApiResult {
     Ok(json!(list.partitions))
 }
 
-pub(super) async fn backlog(call: &Call) -> ApiResult {
-    call.check(OBSERVER_COMMAND)?;
-    let mut backlog = call.console.catalog.snapshot().await.backlog(&call.login, BACKLOG_ROWS);
-    let queues = mark_paused(&call.console.reader, &backlog.queues, &mut backlog.gaps).await;
+pub(super) async fn queue_backlog(call: &Call) -> ApiResult {
+    call.check_any(COUNT_COMMANDS)?;
+    let snapshot = call.console.catalog.snapshot().await;
+    let Backlog { queues, mut gaps, .. } = snapshot.backlog(&call.login, BACKLOG_ROWS);
+    let rows = mark_paused(&call.console.reader, &queues, &mut gaps).await;
+    Ok(call.catalog_page(&snapshot, &rows, rows.len(), gaps))
+}
 
-    let mut reply = json!(backlog);
-    reply["queues"] = queues.into();
-    Ok(reply)
+pub(super) async fn group_backlog(call: &Call) -> ApiResult {
+    call.check(&[b"t.info"])?;
+    call.check_any(&[&[b"t.groups"], &[b"xinfo", b"groups"]])?;
+    let snapshot = call.console.catalog.snapshot().await;
+    let Backlog { groups, gaps, .. } = snapshot.backlog(&call.login, BACKLOG_ROWS);
+    Ok(call.catalog_page(&snapshot, &groups, groups.len(), gaps))
 }
 
 pub(super) fn history(call: &Call, request: HistoryRequest) -> ApiResult {

@@ -27,33 +27,20 @@ const PEER_TIMEOUT: Duration = Duration::from_secs(2);
 /// The maximum number of rows in each list.
 const SLOW_REQUESTS_MAX: usize = 200;
 const HOT_KEYS_MAX: usize = 20;
+const TOP_ROWS: usize = 5;
 const CLIENTS_MAX: usize = 600;
 const REFUSALS_MAX: usize = 50;
 
 #[derive(Deserialize)]
 pub(super) struct ClientsRequest {
-    /// A substring that a client's `CLIENT LIST` line must contain.
+    /// Text that a client's name, user, address or library must contain.
     #[serde(default)]
     filter: String,
 }
 
 pub(super) async fn slow_log(call: &Call) -> ApiResult {
-    call.check(&[b"slowlog", b"get"])?;
-    let (nodes, gaps) = ask_all(call, |_| DiagnoseRequest::default()).await;
-
-    let user = call.login.user();
-    let mut hot = BTreeMap::<_, u64>::new();
-    for (_, diagnostics) in &nodes {
-        for key in diagnostics
-            .hot_keys
-            .iter()
-            .filter(|hot_key| resp::may_see_recorded_key(user, &hot_key.key))
-        {
-            *hot.entry((key.database, &key.key)).or_default() += key.requests;
-        }
-    }
-
-    let slow = merge_slow_logs(call, &nodes, SLOW_REQUESTS_MAX).into_iter().map(|entry| {
+    let SlowLog { entries, gaps } = slow_requests(call, SLOW_REQUESTS_MAX).await?;
+    let rows = entries.into_iter().map(|entry| {
         json!({
             "node": entry.node,
             "timeMs": entry.time_ms,
@@ -64,19 +51,37 @@ pub(super) async fn slow_log(call: &Call) -> ApiResult {
             "user": entry.user,
         })
     });
+    Ok(json!({ "rows": rows.collect::<Vec<_>>(), "gaps": gaps }))
+}
 
-    let is_allowed = call.allows(&[b"flin.hotkeys"]);
-    let mut hot: Vec<_> = hot.into_iter().filter(|_| is_allowed).collect();
-    hot.sort_by_key(|(_, requests)| Reverse(*requests));
-    let hot = hot.into_iter().take(HOT_KEYS_MAX).map(|((database, key), requests)| {
+pub(super) async fn hot_keys(call: &Call) -> ApiResult {
+    call.check(&[b"flin.hotkeys"])?;
+    let (nodes, gaps) = ask_all(call, |_| DiagnoseRequest::default()).await;
+
+    let mut hot = BTreeMap::<_, u64>::new();
+    for key in nodes.iter().flat_map(|(_, diagnostics)| &diagnostics.hot_keys) {
+        if resp::may_see_recorded_key(call.login.user(), &key.key) {
+            *hot.entry((key.database, &key.key)).or_default() += key.requests;
+        }
+    }
+
+    let rows = highest(hot, HOT_KEYS_MAX).map(|((database, key), requests)| {
         json!({ "database": database, "name": text(key), "requests": requests })
     });
+    Ok(json!({ "rows": rows.collect::<Vec<_>>(), "gaps": gaps }))
+}
 
-    Ok(json!({
-        "slow": slow.collect::<Vec<_>>(),
-        "hotKeys": hot.collect::<Vec<_>>(),
-        "gaps": gaps,
-    }))
+/// Returns the users or commands that `flin top` lists first.
+pub(super) async fn busiest(call: &Call, by: Grouping) -> ApiResult {
+    let Activity { rows, gaps } = activity(call, by, TOP_ROWS).await?;
+    let rows = rows.into_iter().map(|row| {
+        json!({
+            "name": row.name,
+            "requestsPerSecond": row.requests_per_second,
+            "busyUsPerSecond": row.busy_us_per_second,
+        })
+    });
+    Ok(json!({ "rows": rows.collect::<Vec<_>>(), "gaps": gaps }))
 }
 
 /// Returns the `count` most recent slow requests of all nodes.
@@ -155,10 +160,25 @@ pub(super) async fn clients(call: &Call, request: ClientsRequest) -> ApiResult {
     let rows = nodes.iter().flat_map(|(node, diagnostics)| {
         diagnostics.clients.iter().map(move |line| json!({ "node": node, "line": line }))
     });
-    Ok(json!({ "rows": rows.collect::<Vec<_>>(), "total": total, "gaps": gaps }))
+
+    let counts_by = |field: &str| {
+        let mut sums = BTreeMap::<_, u64>::new();
+        for count in nodes.iter().flat_map(|(_, diagnostics)| &diagnostics.client_counts) {
+            if count.field == field {
+                *sums.entry(&count.value).or_default() += count.count;
+            }
+        }
+        highest(sums, TOP_ROWS).collect::<Vec<_>>()
+    };
+    Ok(json!({
+        "rows": rows.collect::<Vec<_>>(),
+        "total": total,
+        "counts": { "name": counts_by("name"), "user": counts_by("user"), "host": counts_by("host") },
+        "gaps": gaps,
+    }))
 }
 
-/// Returns the users, without their password hashes, and this node's recent denials.
+/// Returns the users, without their password hashes.
 pub(super) fn users(call: &Call) -> ApiResult {
     call.check(&[b"acl", b"list"])?;
     let auth = &call.console.node.auth;
@@ -171,9 +191,14 @@ pub(super) fn users(call: &Call) -> ApiResult {
             "managedBy": account.managed_by(),
         })
     });
+    Ok(users.collect())
+}
 
-    let count = if call.allows(&[b"acl", b"log"]) { REFUSALS_MAX } else { 0 };
-    let refusals = auth.refusals.latest(call.login.user(), count).into_iter().map(|logged| {
+/// Returns this node's recent denials.
+pub(super) fn refusals(call: &Call) -> ApiResult {
+    call.check(&[b"acl", b"log"])?;
+    let latest = call.console.node.auth.refusals.latest(call.login.user(), REFUSALS_MAX);
+    let refusals = latest.into_iter().map(|logged| {
         json!({
             "timeMs": logged.last_ms,
             "count": logged.count,
@@ -183,11 +208,14 @@ pub(super) fn users(call: &Call) -> ApiResult {
             "address": logged.client.address.to_string(),
         })
     });
+    Ok(refusals.collect())
+}
 
-    Ok(json!({
-        "users": users.collect::<Vec<_>>(),
-        "refusals": refusals.collect::<Vec<_>>(),
-    }))
+/// Returns the `count` entries with the highest sums, highest first.
+fn highest<K>(sums: BTreeMap<K, u64>, count: usize) -> impl Iterator<Item = (K, u64)> {
+    let mut entries: Vec<_> = sums.into_iter().collect();
+    entries.sort_by_key(|(_, sum)| Reverse(*sum));
+    entries.into_iter().take(count)
 }
 
 /// Queries all members. Returns their diagnostics by name, and a message that lists the members

@@ -37,6 +37,11 @@ impl ApiError {
         ApiError::new(StatusCode::NOT_FOUND, message)
     }
 
+    /// Creates an error for a change that was not made, because it no longer fits the data.
+    pub(super) fn conflict(message: impl Display) -> Self {
+        ApiError::new(StatusCode::CONFLICT, message)
+    }
+
     /// Converts a command's error reply into an API error.
     pub(super) fn from_error_reply(reply: &str) -> Self {
         match reply.split_once(' ') {

@@ -2,14 +2,14 @@
 //! it.
 
 use bytes::Bytes;
-use flin_data::operation::{MessageDescription, QueueRead, QueueWrite};
+use flin_data::operation::{MessageDescription, QueueWrite};
 use flin_dispatch::keyspace::reply::parse;
 use serde::Deserialize;
 use serde_json::json;
 
 use super::call::{Call, Target};
 use super::error::{ApiError, ApiResult};
-use super::queues::to_json;
+use super::messages::to_json;
 use super::text::Text;
 
 #[derive(Deserialize)]
@@ -18,20 +18,27 @@ pub(super) struct JobRequest {
     #[serde(flatten)]
     queue: Target,
     job_id: Text,
+    /// For a cancellation, the id of the message that the page has shown.
+    id: Option<String>,
 }
 
 pub(super) async fn find(call: &Call, request: JobRequest) -> ApiResult {
-    Ok(to_json(&load(call, request).await?, None, call.console.reader.now_ms()))
+    let (shard, message) = load(call, "q.find", &request).await?;
+    Ok(to_json(&message, shard, call.console.reader.now_ms()))
 }
 
 pub(super) async fn download(call: &Call, request: JobRequest) -> ApiResult<Bytes> {
-    Ok(load(call, request).await?.payload.unwrap_or_default())
+    let (_, message) = load(call, "q.find", &request).await?;
+    Ok(message.payload.unwrap_or_default())
 }
 
 pub(super) async fn cancel(call: &Call, request: JobRequest) -> ApiResult {
-    let key = call.key_for("q.cancel", &request.queue)?;
-    call.audit("q.cancel", &request.queue.name.0);
+    let (_, current) = load(call, "q.cancel", &request).await?;
+    if request.id.is_some_and(|shown| shown != current.id.to_string()) {
+        return Err(ApiError::conflict("a newer job has this ID now, so nothing was removed"));
+    }
 
+    let key = call.key_to_change("q.cancel", &request.queue).await?;
     let keyspace = call.console.reader.keyspace()?;
     let cancel = QueueWrite::Cancel { job_id: request.job_id.0 };
     match parse::<u64>(keyspace.queues().write(&key, cancel).await?)? {
@@ -40,12 +47,16 @@ pub(super) async fn cancel(call: &Call, request: JobRequest) -> ApiResult {
     }
 }
 
-async fn load(call: &Call, request: JobRequest) -> ApiResult<MessageDescription> {
-    let key = call.key_for("q.find", &request.queue)?;
+/// Returns the job's shard and description, if the user may run `command` on its queue.
+async fn load(
+    call: &Call,
+    command: &str,
+    request: &JobRequest,
+) -> ApiResult<(u32, MessageDescription)> {
+    let key = call.key_for(command, &request.queue)?;
     let reader = &call.console.reader;
-    let find = QueueRead::Find { job_id: request.job_id.0 };
-    let reply = reader.limited(&key, reader.keyspace()?.queues().read(&key, find)).await?;
-    parse::<Option<_>>(reply)?.ok_or_else(unknown_job)
+    let queues = reader.keyspace()?.queues();
+    reader.limited(&key, queues.find(&key, &request.job_id.0)).await?.ok_or_else(unknown_job)
 }
 
 fn unknown_job() -> ApiError {

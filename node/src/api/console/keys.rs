@@ -1,25 +1,18 @@
-//! API calls about keys: browsing the tree of key names, and running Redis commands on a single
-//! key.
+//! API calls that browse the tree of key names, and describe a single key.
 
-use axum::http::StatusCode;
 use bytes::Bytes;
-use flin_commands::{Call as CommandCall, Command, CommandCategory, Flag, Procedure, Scope};
-use flin_data::database::Database;
 use flin_data::keys::{prefix_end, successor};
-use flin_data::operation::{Browse, BrowsePage, BrowseRow, DatabaseRead, Kind, Read};
-use flin_data::partitioner::Partitioner;
-use flin_dispatch::keyspace::reply::unexpected;
-use flin_resp::Value as Resp;
+use flin_data::operation::{Browse, BrowsePage, BrowseRow, DatabaseRead, Kind, Read, TtlUnit};
+use flin_dispatch::keyspace::OperationError;
 use flin_storage::ids::PartitionId;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::call::Call;
+use super::call::{Call, Target};
 use super::error::{ApiError, ApiResult};
 use super::merge::{Page, merge};
 use super::reader::{Gaps, ReadResult, Reader, run_buffered};
-use super::text::{Text, excerpt, text};
-use crate::api::auth::RequestContext;
+use super::text::{Text, text};
 
 /// The maximum number of keys and folders on a page.
 const PAGE_ROWS: usize = 200;
@@ -27,8 +20,6 @@ const PAGE_ROWS: usize = 200;
 const EXAMINED_PER_PAGE: u32 = 1_024;
 /// The maximum number of pages without visible rows that a single call skips.
 const SKIPPED_PAGES_MAX: usize = 100;
-/// The maximum number of strings in a reply.
-const STRINGS_MAX: usize = 2_000;
 
 /// A page of keys and folders, ordered by name.
 pub(super) type KeyPage = Page<Bytes, BrowseRow>;
@@ -41,26 +32,6 @@ pub(super) struct BrowseRequest {
     /// A single-byte delimiter, or an empty string for a flat list.
     pub(super) delimiter: Text,
     from: Option<Text>,
-}
-
-#[derive(Deserialize)]
-pub(super) struct CommandRequest {
-    #[serde(default)]
-    database: i64,
-    /// The command name and its arguments.
-    words: Vec<Text>,
-    /// For a download, the sequence of array indexes that leads to a string in the reply.
-    #[serde(default)]
-    path: Vec<usize>,
-    /// For an edit, a precondition that the user's view of the key is still current.
-    expected: Option<Precondition>,
-}
-
-/// A command that reads the key, and the string that it must return.
-#[derive(Deserialize)]
-struct Precondition {
-    words: Vec<Text>,
-    value: Text,
 }
 
 pub(super) async fn browse(call: &Call, request: BrowseRequest) -> ApiResult {
@@ -152,122 +123,23 @@ pub(super) async fn read_page(
     Ok(Page { items: rows.into_iter().map(|row| (row.name.clone(), row)).collect(), next })
 }
 
-/// Runs a command and returns its reply in RESP2 form, with each string reduced to an excerpt.
-pub(super) async fn command(call: &Call, request: CommandRequest) -> ApiResult {
-    let reply = run(call, &request).await?;
-    let mut strings_left = STRINGS_MAX;
-    to_json(reply, &mut strings_left)
-}
-
-/// Runs a command and returns one string from its reply.
-pub(super) async fn download(call: &Call, request: CommandRequest) -> ApiResult<Bytes> {
-    let reply = run(call, &request).await?;
-    let found = request.path.iter().try_fold(reply, |reply, at| match reply {
-        Resp::Array(values) => values.into_iter().nth(*at),
-        _ => None,
-    });
-    match found {
-        Some(Resp::Bulk(bytes)) => Ok(bytes),
-        _ => Err(ApiError::not_found("the value no longer exists")),
-    }
-}
-
-async fn run(call: &Call, request: &CommandRequest) -> ApiResult<Resp> {
-    let (command, key) = authorize_command(call, request.database, &request.words)?;
+/// Returns a key's type and expiry time.
+pub(super) async fn describe(call: &Call, target: Target) -> ApiResult {
     let reader = &call.console.reader;
-    let keyspace = reader.keyspace()?;
-    let read =
-        |command| reader.limited(&key, async { Ok(keyspace.call(command, Vec::new()).await) });
-    let conflict = "somebody has changed the value meanwhile, so yours was not saved";
-    let changed = || ApiError::new(StatusCode::CONFLICT, conflict);
-
-    let mut watched = Vec::new();
-    if let Some(Precondition { words, value }) = &request.expected {
-        let (check, checked_key) = authorize_command(call, request.database, words)?;
-        if checked_key != key || check.command.has(Flag::Write) {
-            return Err(ApiError::invalid(
-                "the expected value must come from a read of the same \
-                key",
-            ));
-        }
-        let version = reader.read(Read::Version { key: key.clone() }).await?;
-        watched
-            .push((key.clone(), version.to_integer().map_err(|_| unexpected())?.cast_unsigned()));
-        if read(check).await? != Some(Resp::Bulk(value.0.clone())) {
-            return Err(changed());
-        }
-    }
-
-    let reply = if command.command.has(Flag::Write) {
-        call.audit(command.command.name, &Database::split(&key).1);
-        keyspace.call(command, watched).await
-    } else {
-        read(command).await?
-    };
-    match reply.ok_or_else(changed)? {
-        Resp::Error(message) => Err(ApiError::from_error_reply(&message)),
-        reply => Ok(reply),
-    }
+    let key = call.key_for("type", &target)?;
+    let kind: Option<Kind> = reader
+        .read(Read::Type { key: key.clone() })
+        .await?
+        .parse()
+        .map_err(OperationError::from)?;
+    Ok(json!({ "type": kind.map_or("none", Kind::as_str), "expiry": expiry(reader, &key).await? }))
 }
 
-/// Returns the command that `words` represent and its key in stored form, if the user may send that
-/// command.
-fn authorize_command(
-    call: &Call,
-    database: i64,
-    words: &[Text],
-) -> ApiResult<(CommandCall, Bytes)> {
-    let database = call.select(database)?;
-    let arguments = words.iter().map(|word| word.0.clone());
-    let (command, key) = simple_command(database, arguments.collect()).ok_or_else(|| {
-        ApiError::invalid("the console runs only simple commands on one key; use a Redis client")
-    })?;
-    call.login.authorize(command.command, &command.arguments, RequestContext::TopLevel)?;
-    Ok((command, key))
-}
-
-/// Parses `arguments` as a non-blocking command on one key. Returns `None` for any other command.
-fn simple_command(database: Database, arguments: Vec<Bytes>) -> Option<(CommandCall, Bytes)> {
-    let command = Command::find(arguments.first()?).filter(|command| {
-        // Exclude queues and topics, because they may have several shards.
-        !matches!(
-            command.category,
-            CommandCategory::Queue
-                | CommandCategory::Topic
-                | CommandCategory::Scripting
-                | CommandCategory::PubSub
-        ) && !command.has(Flag::Blocking)
-            && command.subcommands.is_empty()
-            && command.accepts(arguments.len())
-    })?;
-
-    let [name] = command.keys(&arguments).collect::<Vec<_>>()[..] else { return None };
-    let key = database.key(name);
-    let call = CommandCall::new(command, database, arguments);
-    let is_simple = match call.procedure(&Partitioner::new(1)) {
-        Ok(Some(procedure)) => matches!(procedure, Procedure::Operations(_)),
-        // The command runs as a transaction. `SORT` could read keys that it does not name.
-        Ok(None) => command.scope == Scope::Key,
-        // Let invalid arguments through, so that the user gets the command's own error.
-        Err(_) => true,
-    };
-    is_simple.then_some((call, key))
-}
-
-fn to_json(value: Resp, strings_left: &mut usize) -> ApiResult {
-    Ok(match value {
-        Resp::Array(values) => {
-            let values = values.into_iter().map(|value| to_json(value, strings_left));
-            Value::Array(values.collect::<ApiResult<_>>()?)
-        }
-        Resp::Bulk(bytes) => {
-            let too_long = || ApiError::invalid("the reply is too long; ask for a part of it");
-            *strings_left = strings_left.checked_sub(1).ok_or_else(too_long)?;
-            excerpt(&bytes)
-        }
-        Resp::Simple(message) | Resp::Error(message) => json!(message),
-        Resp::Integer(number) => json!(number),
-        // The only remaining RESP2 type is null.
-        _ => Value::Null,
+/// Returns a key's expiry time and the time that is left until then, or null if it has none.
+pub(super) async fn expiry(reader: &Reader, key: &Bytes) -> ReadResult<Value> {
+    let read = Read::Ttl { key: key.clone(), unit: TtlUnit::Milliseconds, absolute: true };
+    Ok(match u64::try_from(reader.read(read).await?.to_integer()?) {
+        Ok(at_ms) => json!({ "atMs": at_ms, "inMs": at_ms.saturating_sub(reader.now_ms()) }),
+        Err(_) => Value::Null,
     })
 }

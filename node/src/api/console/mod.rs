@@ -10,6 +10,7 @@ pub(crate) mod backlog;
 mod call;
 mod catalog;
 mod cluster;
+mod commands;
 mod diagnostics;
 mod error;
 mod groups;
@@ -17,12 +18,14 @@ mod history;
 mod jobs;
 mod keys;
 mod merge;
+mod messages;
 mod origin;
 mod queues;
 mod reader;
 mod redrive;
 mod service;
 mod session;
+mod shards;
 mod text;
 mod topics;
 mod usage;
@@ -39,6 +42,7 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::post;
 use bytes::Bytes;
 use flin_dispatch::Services;
+use flin_proto::admin::Grouping;
 use flin_proto::admin::catalog_server::CatalogServer;
 use flin_storage::guarded_bytes::attach_guard;
 use flin_storage::ids::ClusterId;
@@ -185,41 +189,45 @@ async fn dispatch(call: &Call, name: &str, body: &[u8]) -> ApiResult<Response> {
     let reply = match name {
         "session" => cluster::session(call),
         "overview" => cluster::overview(call).await?,
-        "backlog" => cluster::backlog(call).await?,
+        "backlog/queues" => cluster::queue_backlog(call).await?,
+        "backlog/groups" => cluster::group_backlog(call).await?,
         "partitions" => cluster::partitions(call).await?,
         "history" => cluster::history(call, parse(body)?)?,
         "keys" => keys::browse(call, parse(body)?).await?,
         "keys/usage" => usage::folders(call, parse(body)?).await?,
-        "key/command" => keys::command(call, parse(body)?).await?,
-        "key/download" => return download(keys::download(call, parse(body)?).await?),
-        "queues" => queues::list(call, parse(body)?).await,
+        "key" => keys::describe(call, parse(body)?).await?,
+        "key/command" => commands::read(call, parse(body)?).await?,
+        "key/download" => return download(commands::download(call, parse(body)?).await?),
+        "key/change" => commands::change(call, parse(body)?).await?,
+        "queues" => queues::list(call, parse(body)?).await?,
         "queue" => queues::describe(call, parse(body)?).await?,
-        "queue/messages" => queues::messages(call, parse(body)?).await?,
-        "queue/reasons" => queues::reasons(call, parse(body)?).await?,
+        "queue/messages" => messages::list(call, parse(body)?).await?,
+        "queue/reasons" => messages::reasons(call, parse(body)?).await?,
         "queue/purge" => queues::purge(call, parse(body)?).await?,
+        "queue/delete" => queues::delete(call, parse(body)?).await?,
         "queue/pause" => queues::pause(call, parse(body)?).await?,
         "job" => jobs::find(call, parse(body)?).await?,
         "job/download" => return download(jobs::download(call, parse(body)?).await?),
         "job/cancel" => jobs::cancel(call, parse(body)?).await?,
-        "message" => queues::message(call, parse(body)?).await?,
-        "message/download" => return download(queues::download(call, parse(body)?).await?),
-        "message/redrive" => queues::redrive_one(call, parse(body)?).await?,
-        "message/remove" => queues::remove_one(call, parse(body)?).await?,
+        "message" => messages::describe(call, parse(body)?).await?,
+        "message/download" => return download(messages::download(call, parse(body)?).await?),
+        "message/redrive" => messages::redrive(call, parse(body)?).await?,
+        "message/remove" => messages::remove(call, parse(body)?).await?,
         "redrive" => redrive::status(call, parse(body)?).await?,
         "redrive/start" => redrive::start(call, parse(body)?).await?,
         "redrive/cancel" => redrive::cancel(call, parse(body)?).await?,
-        "topics" => topics::list(call, parse(body)?).await,
+        "topics" => topics::list(call, parse(body)?).await?,
         "topic" => topics::describe(call, parse(body)?).await?,
         "topic/entries" => topics::entries(call, parse(body)?).await?,
+        "topic/delete" => topics::delete(call, parse(body)?).await?,
         "slowlog" => diagnostics::slow_log(call).await?,
+        "hotkeys" => diagnostics::hot_keys(call).await?,
+        "activity/users" => diagnostics::busiest(call, Grouping::User).await?,
+        "activity/commands" => diagnostics::busiest(call, Grouping::Command).await?,
         "clients" => diagnostics::clients(call, parse(body)?).await?,
         "users" => diagnostics::users(call)?,
-        _ => {
-            return Err(ApiError::not_found(
-                "this node does not support that call; reload the \
-            page",
-            ));
-        }
+        "refusals" => diagnostics::refusals(call)?,
+        _ => return Err(ApiError::not_found("this node does not know that call; reload the page")),
     };
     call.console.respond("application/json", reply.to_string().into())
 }

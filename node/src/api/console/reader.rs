@@ -9,7 +9,7 @@ use flin_dispatch::Services;
 use flin_dispatch::keyspace::{Keyspace, OperationError};
 use flin_groups::routing::cluster_view::ClusterView;
 use flin_groups::routing::requests::RequestError;
-use flin_storage::ids::PartitionId;
+use flin_storage::ids::{FeatureLevel, PartitionId};
 use futures::{StreamExt as _, stream};
 use tokio::time::timeout;
 
@@ -43,6 +43,11 @@ impl Reader {
     pub(super) fn keyspace(&self) -> ReadResult<Keyspace<'_>> {
         self.cluster_view.topology().serving.clone().map_err(try_later)?;
         Ok(Keyspace::new(&self.services))
+    }
+
+    /// Returns whether all nodes know the operations of `level`.
+    pub(super) fn allows(&self, level: FeatureLevel) -> bool {
+        self.cluster_view.topology().cluster.as_ref().is_some_and(|cluster| cluster.allows(level))
     }
 
     /// Reads a key.

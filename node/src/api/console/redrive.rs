@@ -6,13 +6,13 @@
 
 use std::time::Duration;
 
-use axum::http::StatusCode;
 use bytes::Bytes;
-use flin_commands::shards::queues::DeadLetterCursor;
 use flin_data::database::Database;
 use flin_data::operation::{
-    ExpireCondition, ExpireTime, MESSAGES_MAX, NAME_BYTES_MAX, Read, Reply, Write,
+    ExpireCondition, ExpireTime, MessagePosition, MessageState, NAME_BYTES_MAX, QueueWrite, Read,
+    Reply, Write, queue_shard_key,
 };
+use flin_groups::routing::requests::Operations;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use tokio::time::{Instant, sleep, sleep_until};
@@ -20,14 +20,18 @@ use tracing::info;
 
 use super::call::{Call, Target};
 use super::error::{ApiError, ApiResult};
+use super::messages::{Cursor, ReasonFilter, cursor_after, why_still_dead};
+use super::queues::shards;
 use super::reader::{ReadResult, Reader};
-use super::text::{Text, text};
+use super::text::text;
 
 /// The maximum number of concurrent jobs on a node.
 pub(super) const JOBS_MAX: usize = 16;
 /// The maximum rate, in messages per second.
 const RATE_MAX: u64 = 10_000;
 const STEPS_PER_SECOND: u64 = 10;
+/// The maximum number of dead letters that a step lists.
+const LISTED_PER_STEP: u32 = 200;
 /// How long a job can go without updating its record before its node is presumed to have stopped.
 const STALE_AFTER_MS: u64 = 15_000;
 /// How long the record is kept after its last update.
@@ -39,9 +43,8 @@ const RETRY_PAUSE: Duration = Duration::from_millis(500);
 pub(super) struct StartRequest {
     #[serde(flatten)]
     queue: Target,
-    /// Text that a message's reason must contain for the message to be redriven.
-    #[serde(default)]
-    reason: Text,
+    #[serde(flatten)]
+    filter: ReasonFilter,
     /// The rate, in messages per second.
     rate: u64,
     /// The maximum number of messages to redrive. This is the count from the preview, so that the
@@ -59,6 +62,11 @@ struct RedriveJob {
     rate: u64,
     limit: u64,
     done: u64,
+    /// The number of chosen messages that have stayed dead letters, and the first reason for that.
+    #[serde(default)]
+    kept: u64,
+    #[serde(default)]
+    kept_because: Option<String>,
     state: State,
     /// The reason that the job failed.
     error: Option<String>,
@@ -97,29 +105,26 @@ pub(super) async fn cancel(call: &Call, queue: Target) -> ApiResult {
 }
 
 pub(super) async fn start(call: &Call, request: StartRequest) -> ApiResult {
-    let StartRequest { queue, reason, rate, limit } = request;
+    let StartRequest { queue, filter, rate, limit } = request;
     let key = call.key_for("q.redrive", &queue)?;
-    if !(1..=RATE_MAX).contains(&rate) || reason.0.len() > NAME_BYTES_MAX {
+    if !(1..=RATE_MAX).contains(&rate) || filter.reason.0.len() > NAME_BYTES_MAX {
         return Err(ApiError::invalid(format!(
             "the rate must be 1 to {RATE_MAX} messages per second, and the text at most \
              {NAME_BYTES_MAX} bytes"
         )));
     }
 
-    let busy = |_| {
-        ApiError::unavailable(format!(
-            "this node is already running {JOBS_MAX} such \
-        jobs"
-        ))
-    };
+    let busy = |_| ApiError::unavailable(format!("this node already runs {JOBS_MAX} redrives"));
     let permit = call.console.redrives.clone().try_acquire_owned().map_err(busy)?;
     let job = RedriveJob {
         id: rand::random(),
         user: call.login.name().to_owned(),
-        reason: text(&reason.0),
+        reason: text(&filter.reason.0),
         rate,
         limit,
         done: 0,
+        kept: 0,
+        kept_because: None,
         state: State::Running,
         error: None,
         updated_ms: 0,
@@ -128,16 +133,12 @@ pub(super) async fn start(call: &Call, request: StartRequest) -> ApiResult {
     let record = Record::of(call, &key);
     let is_free = |last: Option<RedriveJob>| last.is_none_or(|last| last.state != State::Running);
     let job = record.update(|last| is_free(last).then(|| job.clone())).await?.ok_or_else(|| {
-        ApiError::new(
-            StatusCode::CONFLICT,
-            "another job is running for this queue; cancel it \
-            first",
-        )
+        ApiError::conflict("another job is running for this queue; cancel it first")
     })?;
 
     call.audit("q.redrive", &queue.name.0);
     let reply = json!(job);
-    let runner = Runner { call: call.clone(), queue, reason: reason.0, record, job };
+    let runner = Runner { call: call.clone(), queue, filter, record, job };
     call.console.spawn(async move {
         runner.run().await;
         drop(permit);
@@ -148,7 +149,7 @@ pub(super) async fn start(call: &Call, request: StartRequest) -> ApiResult {
 struct Runner {
     call: Call,
     queue: Target,
-    reason: Bytes,
+    filter: ReasonFilter,
     record: Record,
     job: RedriveJob,
 }
@@ -164,7 +165,7 @@ impl Runner {
                 _ if error.is_some() => State::Failed,
                 _ => State::Finished,
             };
-            Some(RedriveJob { done, state, error: error.clone(), ..job })
+            Some(RedriveJob { state, error: error.clone(), ..self.job.clone() })
         };
         if let Err(error) = self.record.update(end).await {
             info!(error = error.reason(), done, "cannot record the end of a redrive");
@@ -175,13 +176,13 @@ impl Runner {
     /// counts as running. Retrying is safe because a step changes only dead letters.
     async fn redrive(&mut self) -> ApiResult<()> {
         let mut last_success = Instant::now();
-        let mut cursor = Some(DeadLetterCursor::default());
-        while let Some(from) = cursor.filter(|_| self.job.done < self.job.limit) {
+        let mut cursor = Some(Cursor::default());
+        while let Some(from) = cursor.filter(|_| self.job.left() > 0) {
             self.call.login.renew()?;
             let key = self.call.key_for("q.redrive", &self.queue)?;
 
             let began = Instant::now();
-            let done_before = self.job.done;
+            let left_before = self.job.left();
             match self.step(&key, from).await {
                 Ok(next) => (cursor, last_success) = (next, Instant::now()),
                 Err(error) if last_success.elapsed() >= Duration::from_millis(STALE_AFTER_MS) => {
@@ -191,33 +192,66 @@ impl Runner {
             }
 
             // Pace the steps to match the requested rate.
-            let ms = (self.job.done - done_before) * 1_000 / self.job.rate;
-            sleep_until(began + Duration::from_millis(ms.max(1_000 / STEPS_PER_SECOND))).await;
+            let ms = match left_before - self.job.left() {
+                0 => 1_000 / STEPS_PER_SECOND,
+                tried => tried * 1_000 / self.job.rate,
+            };
+            sleep_until(began + Duration::from_millis(ms)).await;
         }
         Ok(())
     }
 
     /// Records the job's progress and, unless the job was cancelled, redrives some messages.
     /// Returns the cursor to continue from.
-    async fn step(
-        &mut self,
-        key: &Bytes,
-        from: DeadLetterCursor,
-    ) -> ReadResult<Option<DeadLetterCursor>> {
-        let RedriveJob { id, done, rate, limit, .. } = self.job;
-        let progress = |job: Option<RedriveJob>| {
-            let job = job.filter(|job| job.id == id && job.state != State::Cancelled)?;
-            Some(RedriveJob { done, state: State::Running, error: None, ..job })
+    async fn step(&mut self, key: &Bytes, from: Cursor) -> ReadResult<Option<Cursor>> {
+        let progress = |stored: Option<RedriveJob>| {
+            stored.filter(|job| job.id == self.job.id && job.state != State::Cancelled)?;
+            Some(self.job.clone())
         };
         if self.record.update(progress).await?.is_none() {
             return Ok(None);
         }
 
-        let count = rate.div_ceil(STEPS_PER_SECOND).min(limit - done).min(MESSAGES_MAX.into());
-        let queues = self.record.reader.keyspace()?.queues();
-        let (redriven, next) = queues.redrive(key, count as u32, self.reason.clone(), from).await?;
-        self.job.done += redriven;
-        Ok(next)
+        // The messages come from the same listing as on the page, so the filter means the same.
+        let reader = &self.record.reader;
+        let shards = shards(reader, key).await?;
+        let mut page =
+            self.filter.read_page(reader, key, MessageState::Dead, from, LISTED_PER_STEP).await?;
+        let count = self.job.rate.div_ceil(STEPS_PER_SECOND).min(self.job.left()) as usize;
+        if let Some(first_left_out) = page.messages.get(count) {
+            page.next = Some(MessagePosition { order: 0, id: first_left_out.id });
+            page.messages.truncate(count);
+        }
+
+        let (shard, _) = from;
+        let mut writes = Vec::new();
+        for message in &page.messages {
+            let write = QueueWrite::RedriveOne { id: message.id };
+            writes.push(Write::Queue { key: queue_shard_key(key, shard), write });
+        }
+        if !writes.is_empty() {
+            for reply in reader.keyspace()?.run(Operations::Writes(writes)).await? {
+                self.job.count(&reply);
+            }
+        }
+        Ok(Some(cursor_after(shard, &page)).filter(|(shard, _)| *shard < shards))
+    }
+}
+
+impl RedriveJob {
+    /// Returns the number of messages that the job may still try.
+    fn left(&self) -> u64 {
+        self.limit - self.done - self.kept
+    }
+
+    /// Counts the reply to one message's redrive.
+    fn count(&mut self, reply: &Reply) {
+        if *reply == Reply::Int(1) {
+            self.done += 1;
+        } else if let Some(reason) = why_still_dead(reply) {
+            self.kept += 1;
+            self.kept_because.get_or_insert(reason);
+        }
     }
 }
 

@@ -7,6 +7,7 @@
 use bytes::Bytes;
 use serde::Deserialize;
 use serde_json::{Value, json};
+use xxhash_rust::xxh3::xxh3_64;
 
 const ESCAPE: u32 = 0xF700;
 
@@ -54,7 +55,17 @@ pub(super) fn excerpt(bytes: &[u8]) -> Value {
     let is_boundary = |end: &usize| bytes.get(*end).is_none_or(|byte| byte & 0xC0 != 0x80);
     let limit = bytes.len().min(EXCERPT_BYTES);
     let end = (limit.saturating_sub(3)..=limit).rev().find(is_boundary).unwrap_or(limit);
-    json!({ "text": text(&bytes[..end]), "bytes": bytes.len(), "isCut": end < bytes.len() })
+    json!({
+        "text": text(&bytes[..end]),
+        "bytes": bytes.len(),
+        "isCut": end < bytes.len(),
+        "digest": digest(bytes),
+    })
+}
+
+/// Returns a hash of a whole value, with which a later request can refer to it.
+pub(super) fn digest(bytes: &[u8]) -> String {
+    format!("{:x}", xxh3_64(bytes))
 }
 
 fn escaped_byte(character: char) -> Option<u8> {
@@ -78,9 +89,9 @@ mod tests {
     #[test]
     fn excerpt_ends_at_a_character_boundary() {
         let value = format!("a{}", "é".repeat(EXCERPT_BYTES));
-        let expected =
-            json!({ "text": value[..EXCERPT_BYTES - 1], "bytes": value.len(), "isCut": true });
-        assert_eq!(excerpt(value.as_bytes()), expected);
-        assert_eq!(excerpt(b"ab"), json!({ "text": "ab", "bytes": 2, "isCut": false }));
+        let cut = excerpt(value.as_bytes());
+        assert_eq!(cut["text"], value[..EXCERPT_BYTES - 1]);
+        assert_eq!((&cut["bytes"], &cut["isCut"]), (&json!(value.len()), &json!(true)));
+        assert_eq!(excerpt(b"ab")["isCut"], false);
     }
 }

@@ -8,11 +8,13 @@ use flin_dispatch::keyspace::OperationError;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::call::{Call, Listing, Target};
+use super::call::{Call, ConfirmedTarget, Listing, Target};
 use super::error::{ApiError, ApiResult};
 use super::groups::{self, ConsumerGroup};
+use super::keys::expiry;
 use super::merge::{Page, merge};
 use super::reader::{Gaps, ReadResult, Reader, run_buffered};
+use super::shards::parent_name;
 use super::text::{excerpt, text};
 
 /// The maximum number of entries on a page.
@@ -41,7 +43,8 @@ pub(super) struct EntriesRequest {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Position(EntryId, u32);
 
-pub(super) async fn list(call: &Call, listing: Listing) -> Value {
+pub(super) async fn list(call: &Call, listing: Listing) -> ApiResult {
+    call.check(&[b"t.info"])?;
     let snapshot = call.console.catalog.snapshot().await;
     let (rows, total) = listing.page(snapshot.topics(&call.login));
     let rows = rows.into_iter().map(|row| {
@@ -55,7 +58,7 @@ pub(super) async fn list(call: &Call, listing: Listing) -> Value {
             "groups": row.group_backlogs(&call.login),
         })
     });
-    json!({ "rows": rows.collect::<Vec<_>>(), "total": total, "gaps": snapshot.gaps })
+    Ok(call.catalog_page(&snapshot, &rows.collect::<Vec<_>>(), total, snapshot.gaps.clone()))
 }
 
 pub(super) async fn describe(call: &Call, topic: Target) -> ApiResult {
@@ -98,11 +101,22 @@ pub(super) async fn describe(call: &Call, topic: Target) -> ApiResult {
     };
     Ok(json!({
         "type": (if is_topic { Kind::Topic } else { Kind::Stream }).as_str(),
+        "shardOf": parent_name(reader, &key).await?,
+        "expiry": expiry(reader, &key).await?,
+        "mayDelete": call.allows(&[b"t.delete", &topic.name.0]),
         "limits": limits.collect::<Vec<_>>(),
         "shards": summaries.iter().map(|summary| summary.as_ref().map(shard)).collect::<Vec<_>>(),
         "groups": groups.map(|groups| groups.iter().map(group_json).collect::<Vec<_>>()),
         "gaps": gaps.sentences(),
     }))
+}
+
+pub(super) async fn delete(call: &Call, request: ConfirmedTarget) -> ApiResult {
+    let key = call.key_to_destroy("t.delete", request).await?;
+    if !call.console.reader.keyspace()?.topics().delete(&key).await? {
+        return Err(ApiError::conflict("the topic or stream no longer exists"));
+    }
+    Ok(json!({}))
 }
 
 /// Returns a page of entries from all shards, ordered by id. Paging is stateless, so any node can
@@ -193,12 +207,7 @@ impl Position {
             None => (text, Some(shard)),
         };
         let position = EntryId::parse(id.as_bytes(), sequence).ok().zip(shard);
-        let invalid = || {
-            ApiError::invalid(
-                "the start must be an id or a Unix time in \
-            milliseconds",
-            )
-        };
+        let invalid = || ApiError::invalid("the start must be an id or a time in milliseconds");
         position.map(|(id, shard)| Position(id, shard)).ok_or_else(invalid)
     }
 

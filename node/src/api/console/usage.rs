@@ -42,6 +42,8 @@ struct Sizes {
     prefix_len: usize,
     delimiter: Option<u8>,
     total: Size,
+    /// Whether the keys outside of folders get no rows.
+    omits_keys: bool,
     /// The sizes by name, and by whether that is the name of a folder.
     rows: BTreeMap<(Vec<u8>, bool), Size>,
 }
@@ -59,8 +61,8 @@ pub(super) async fn folders(call: &Call, request: BrowseRequest) -> ApiResult {
 
     let turn = timeout(2 * PAGE_TIME, call.console.measurements.acquire()).await;
     let _turn = turn.map_err(|_| ApiError::unavailable("the console is busy"))?;
+    measurement.sizes.omits_keys = true;
     measurement.advance(PAGE_TIME).await;
-    measurement.sizes.rows.retain(|(_, is_folder), _| *is_folder);
 
     let usage = measurement.usage(PAGE_ROWS);
     let folders = usage
@@ -151,18 +153,26 @@ impl Measurement {
     }
 }
 
+impl Size {
+    fn add_key(&mut self, bytes: u64) {
+        self.keys += 1;
+        self.bytes += bytes;
+    }
+}
+
 impl Sizes {
     fn add(&mut self, key: &[u8], value_bytes: u64) {
         let delimiter_at =
             key[self.prefix_len..].iter().position(|byte| Some(*byte) == self.delimiter);
+        let bytes = key.len() as u64 + value_bytes;
+        self.total.add_key(bytes);
+        if self.omits_keys && delimiter_at.is_none() {
+            return;
+        }
+
         let end = delimiter_at.map_or(key.len(), |at| self.prefix_len + at + 1);
         let name = key[..end.min(NAME_BYTES_MAX)].to_vec();
-
-        let row = self.rows.entry((name, delimiter_at.is_some())).or_default();
-        for size in [row, &mut self.total] {
-            size.keys += 1;
-            size.bytes += key.len() as u64 + value_bytes;
-        }
+        self.rows.entry((name, delimiter_at.is_some())).or_default().add_key(bytes);
 
         // A partition lists the keys of a folder together, so a large folder soon outgrows this.
         if self.rows.len() >= ROWS_MAX {

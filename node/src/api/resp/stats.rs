@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
-use flin_commands::Command;
+use flin_commands::{Command, Flag};
 use flin_dispatch::transaction::TransactionMetrics;
 use flin_storage::mutex::lock;
 use prometheus_client::metrics::counter::Counter;
@@ -28,17 +28,19 @@ const ERROR_CODES_MAX: usize = 128;
 const ERROR_CODE_BYTES_MAX: usize = 32;
 
 /// Returns the latency at the quantile `permille` / 1000, or 0 if there were no calls. Interpolates
-/// within a bucket, like Prometheus's `histogram_quantile`.
-pub(crate) fn percentile_us(buckets: &[u64], permille: u64) -> u64 {
+/// within a bucket, like Prometheus's `histogram_quantile`, but never exceeds the longest latency,
+/// `max_us`.
+pub(crate) fn percentile_us(buckets: &[u64], permille: u64, max_us: u64) -> u64 {
     let mut rank = (buckets.iter().sum::<u64>() * permille).div_ceil(1_000);
     let mut lower = 0;
-    for (&count, upper) in buckets.iter().zip(LATENCY_BOUNDS_US) {
+    for (&count, bound) in buckets.iter().zip(LATENCY_BOUNDS_US.into_iter().chain([u64::MAX])) {
         if rank <= count {
+            let upper = bound.min(max_us).max(lower);
             return lower + (upper - lower) * rank / count.max(1);
         }
-        (rank, lower) = (rank - count, upper);
+        (rank, lower) = (rank - count, bound);
     }
-    lower
+    unreachable!("the rank is at most the number of calls")
 }
 
 /// The counters of a node's RESP ports.
@@ -92,18 +94,25 @@ struct Counts {
 struct Histogram {
     buckets: [AtomicU64; LATENCY_BOUNDS_US.len() + 1],
     sum_us: AtomicU64,
+    /// The longest latency before and after the last call of [`Stats::take_recent_max_us`].
+    earlier_max_us: AtomicU64,
+    recent_max_us: AtomicU64,
 }
 
 impl Histogram {
     fn observe(&self, latency: Latency) {
         self.buckets[latency.bucket].fetch_add(1, Relaxed);
         self.sum_us.fetch_add(latency.us, Relaxed);
+        if latency.us > self.recent_max_us.load(Relaxed) {
+            self.recent_max_us.fetch_max(latency.us, Relaxed);
+        }
     }
 
     fn counts(&self) -> LatencyCounts {
         LatencyCounts {
             buckets: std::array::from_fn(|index| self.buckets[index].load(Relaxed)),
             sum_us: self.sum_us.load(Relaxed),
+            max_us: self.earlier_max_us.load(Relaxed).max(self.recent_max_us.load(Relaxed)),
         }
     }
 }
@@ -145,6 +154,8 @@ pub struct LatencyCounts {
     pub buckets: [u64; LATENCY_BOUNDS_US.len() + 1],
     /// The sum of all durations, in microseconds.
     pub sum_us: u64,
+    /// The longest duration, in microseconds.
+    pub max_us: u64,
 }
 
 impl Stats {
@@ -162,6 +173,19 @@ impl Stats {
             let errors = counts.errors.load(Relaxed);
             CommandCounts { name: command.name, calls, errors, latency }
         })
+    }
+
+    /// Returns the longest latency of a command that cannot block since this was last called.
+    pub(crate) fn take_recent_max_us(&self) -> u64 {
+        let mut max_us = 0;
+        for (command, Counts { latency, .. }) in Command::all().iter().zip(&self.commands.0) {
+            let recent_us = latency.recent_max_us.swap(0, Relaxed);
+            latency.earlier_max_us.fetch_max(recent_us, Relaxed);
+            if !command.has(Flag::Blocking) {
+                max_us = max_us.max(recent_us);
+            }
+        }
+        max_us
     }
 
     /// Returns the pipeline latency, measured from decoding to replying and including encoding.

@@ -138,6 +138,25 @@ async fn flushed_keys_come_back_exactly_and_no_other_key_changes() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs running nodes"]
+async fn time_before_a_transaction_has_all_keys_that_it_deleted() {
+    let archived = Archived::start(3).await;
+    let redis = &archived.redis;
+    let names = "k1 k2 k3 k4 k5 k6 k7 k8";
+    send_all(redis, &["MSET k1 v k2 v k3 v k4 v k5 v k6 v k7 v k8 v"]).await;
+    archived.archive();
+
+    let script = "EVAL for~n=1,8~do~redis.call('DEL','k'..n)~end 0";
+    for deletion in [script, &format!("DEL {names}"), "FLUSHDB"] {
+        send_all(redis, &[deletion]).await;
+        archived.archive();
+        let time = archived.last_existed("k1").await;
+        archived.answer(&format!("restore --time {time} --match k*")).await;
+        assert_eq!(send::<u64>(redis, &format!("EXISTS {names}")).await, 8, "{deletion}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs running nodes"]
 async fn large_key_never_appears_with_elements_missing() {
     let archived = Archived::start(1).await;
     let redis = &archived.redis;

@@ -118,7 +118,8 @@ impl<'a> Followers<'a> {
             stale: stale.into_inner().unwrap_or_else(PoisonError::into_inner),
             database,
             owns_target: self.shards == 1
-&& !self.target.replace && self.target.endpoint.selection.is_everything(),
+                && !self.target.replace
+                && self.target.endpoint.selection.is_everything(),
         })
     }
 

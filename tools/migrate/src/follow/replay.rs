@@ -157,7 +157,8 @@ impl Replayer {
                 if !is_flushed(database) {
                     return Ok(());
                 }
-                let reason = "it was flushed, and the same flush could delete the target's own keys";
+                let reason =
+                    "it was flushed, and the same flush could delete the target's own keys";
                 Err(Error::Diverged(reason.to_owned()))
             });
         }

@@ -199,12 +199,15 @@ impl<S: Store> Queues<S> {
         Ok(found)
     }
 
-    /// Describes the message with the deduplication id `job_id`. If several shards have one, a
-    /// message that can still run is preferred to a dead letter.
-    async fn find(&self, queue: &Bytes, job_id: &Bytes) -> Result<Reply, S::Error> {
-        let found =
-            self.find_in_shards(queue, job_id).await?.into_iter().map(|(_, message)| message);
-        Ok(Reply::of(found.min_by_key(|message| message.state == MessageState::Dead)))
+    /// Returns the shard and the description of the message with the deduplication id `job_id`. If
+    /// several shards have one, a message that can still run is preferred to a dead letter.
+    pub async fn find(
+        &self,
+        queue: &Bytes,
+        job_id: &Bytes,
+    ) -> Result<Option<(u32, MessageDescription)>, S::Error> {
+        let found = self.find_in_shards(queue, job_id).await?.into_iter();
+        Ok(found.min_by_key(|(_, message)| message.state == MessageState::Dead))
     }
 
     async fn cancel(&self, queue: &Bytes, job_id: Bytes) -> Result<Reply, S::Error> {
@@ -257,7 +260,10 @@ impl<S: Store> Queues<S> {
         let shards = self.store.queue_shards(queue).await?;
         let (count, is_dead) = match read {
             QueueRead::Configuration => return Ok(Reply::of(self.configuration(queue).await?)),
-            QueueRead::Find { job_id } => return self.find(queue, &job_id).await,
+            QueueRead::Find { job_id } => {
+                let found = self.find(queue, &job_id).await?;
+                return Ok(Reply::of(found.map(|(_, message)| message)));
+            }
             _ if shards == 1 => return self.read_shard(queue, 0, read).await,
             // The first shard stores the settings. For the other reads in this arm, the caller
             // reads each shard itself.

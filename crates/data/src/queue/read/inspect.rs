@@ -9,8 +9,8 @@ use crate::collection::Elements;
 use crate::limits::PAGE_BYTES_MAX;
 use crate::queue::inspection::{Inspection, MessagePosition, MessageState};
 use crate::queue::layout::{
-    DEAD_LETTER_SCAN_LIMIT, Status, Timer, blocked, dead, id_of, load_body, load_status,
-    parse_timer, ready, reason_contains, timer,
+    DEAD_LETTER_SCAN_LIMIT, Holder, Naming, Status, Timer, blocked, dead, deduplication, id_of,
+    load_body, load_status, name_of, parse_timer, ready, reason_contains, timer,
 };
 use crate::queue::results::{MessageDescription, MessagePage};
 use crate::queue::state::{QueueState, RANKS};
@@ -58,6 +58,7 @@ pub(super) fn read(
             }
         },
         Inspection::Reasons { containing } => reasons(queue, containing),
+        Inspection::JobIds { ids } => job_ids(queue, ids),
     }
 }
 
@@ -216,6 +217,35 @@ fn reasons(queue: &dyn Elements, part: &[u8]) -> Result<Reply> {
     let row = |(reason, count)| Reply::Array(vec![Reply::Bytes(reason), Reply::from_count(count)]);
     let counts = Reply::Array(counts.into_iter().map(row).collect());
     Ok(Reply::Array(vec![Reply::Int(is_complete.into()), Reply::Int(matching), counts]))
+}
+
+fn job_ids(queue: &dyn Elements, ids: &[u64]) -> Result<Reply> {
+    let mut names = Vec::new();
+    let mut recent = BTreeMap::new();
+    for (position, &id) in ids.iter().take(PAGE_MESSAGES_MAX as usize).enumerate() {
+        names.push(queue.get(&name_of(id))?.map(|name| preview(&name)));
+        if load_status(queue, id)?.is_some_and(|status| status.job.naming == Naming::Recent) {
+            recent.insert(id, position);
+        }
+    }
+
+    // During its window, an id that is not unique only has a row that points to the message.
+    if !recent.is_empty() {
+        let mut budget = Budget::default();
+        let prefix = deduplication(b"");
+        queue.visit_prefix(&prefix, &prefix, &mut |element, value| {
+            if let Some(position) =
+                Holder::parse(value).and_then(|holder| recent.remove(&holder.id))
+            {
+                names[position] = Some(preview(&element[prefix.len()..]));
+            }
+            if recent.is_empty() || !budget.admits(element.len()) {
+                return ControlFlow::Break(());
+            }
+            ControlFlow::Continue(())
+        })?;
+    }
+    Ok(Reply::of(names))
 }
 
 fn preview(bytes: &[u8]) -> Bytes {

@@ -127,6 +127,7 @@ fn queue_read_encoding_is_stable() {
     pin(list(MessageState::Dead), "0f016b050103ac0205070161");
     pin(Inspect(Inspection::Message { id: 300 }), "0f016b0502ac02");
     pin(Inspect(Inspection::Reasons { containing: a() }), "0f016b05030161");
+    pin(Inspect(Inspection::JobIds { ids: vec![300] }), "0f016b050401ac02");
 }
 
 #[test]

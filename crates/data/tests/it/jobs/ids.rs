@@ -1,8 +1,11 @@
 //! Tests deduplication, unique ids, replacement and cancellation.
 
+use bytes::Bytes;
 use flin_data::operation::AddOutcome::{Added, Duplicate, Replaced};
 use flin_data::operation::Uniqueness::{Recent, Replace, Unique};
-use flin_data::operation::{Job, MessageState, QueueSetting, QueueWrite, Refusal, Reply};
+use flin_data::operation::{
+    Inspection, Job, MessageState, QueueRead, QueueSetting, QueueWrite, Refusal, Reply,
+};
 use flin_storage::ids::FeatureLevel;
 
 use super::{job, named, queue, queue_at};
@@ -29,6 +32,20 @@ fn unique_id_is_taken_exactly_while_its_job_is_queued() {
     jobs.ack(&taken[0]);
     assert_eq!(jobs.find("x"), None);
     assert_eq!(jobs.add(named("x", Unique, "c")).outcome, Added);
+}
+
+#[test]
+fn ids_of_messages_are_found_during_and_after_their_window() {
+    let mut jobs = queue(&[]);
+    let added = [named("x", Unique, "a"), job("b"), named("y", Recent, "c")];
+    let ids: Vec<_> = added.into_iter().map(|job| jobs.add(job).id).chain([1]).collect();
+
+    for _ in 0..2 {
+        let found = jobs.read(QueueRead::Inspect(Inspection::JobIds { ids: ids.clone() }));
+        let found: Vec<Option<Bytes>> = found.parse().unwrap();
+        assert_eq!(found, [Some("x".into()), None, Some("y".into()), None]);
+        jobs.pass(DAY_MS);
+    }
 }
 
 #[test]

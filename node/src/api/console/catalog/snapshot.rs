@@ -27,7 +27,7 @@ pub(in crate::api::console) struct Snapshot {
     topics: Vec<Row>,
     /// Messages that explain why data may be missing.
     pub(in crate::api::console) gaps: Vec<String>,
-    pub(in crate::api::console) time_ms: u64,
+    time_ms: u64,
     /// False for the empty placeholder snapshot that is used during the first scan.
     pub(super) is_ready: bool,
 }
@@ -93,6 +93,11 @@ impl Snapshot {
             );
         }
         Snapshot { queues, topics, gaps, time_ms: reader.now_ms(), is_ready: true }
+    }
+
+    /// Returns the time since the snapshot was taken.
+    pub(in crate::api::console) fn age_ms(&self, now_ms: u64) -> u64 {
+        if self.is_ready { now_ms.saturating_sub(self.time_ms) } else { 0 }
     }
 
     /// Returns the queues whose counts `login` may see.

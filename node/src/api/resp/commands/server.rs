@@ -137,8 +137,8 @@ fn command_stat(CommandCounts { name, calls, errors, latency }: CommandCounts) -
 }
 
 fn latency_stat(CommandCounts { name, latency, .. }: CommandCounts) -> (String, String) {
-    let [p50, p99, p999] =
-        [500, 990, 999].map(|permille| percentile_us(&latency.buckets, permille) as f64);
+    let [p50, p99, p999] = [500, 990, 999]
+        .map(|permille| percentile_us(&latency.buckets, permille, latency.max_us) as f64);
     (
         format!("latency_percentiles_usec_{name}"),
         format!("p50={p50:.3},p99={p99:.3},p99.9={p999:.3}"),

@@ -101,8 +101,11 @@ impl Observer<'_> {
 /// Returns the command and the arguments after which a slow `exec` is named, and the number of its
 /// other commands.
 fn likely_culprit(exec: &Exec) -> (&'static Command, &[Bytes], usize) {
-    let slow = exec.calls().find(|call| !call.command.has(Flag::Fast));
-    match slow.or_else(|| exec.calls().next()) {
+    // Scripts are the likeliest to be slow, followed by the commands that are not marked as fast.
+    let culprit = exec.calls().min_by_key(|call| {
+        (call.command.category != CommandCategory::Scripting, call.command.has(Flag::Fast))
+    });
+    match culprit {
         Some(call) => (call.command, &call.arguments, exec.steps.len() - 1),
         None => (Command::find(b"exec").expect("EXEC is a command"), &[], exec.steps.len()),
     }

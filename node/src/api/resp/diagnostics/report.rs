@@ -1,12 +1,19 @@
 //! Reports this node's slow log, activity and clients to the console, which may run on any node.
 
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
 use flin_proto::admin::Grouping;
-use flin_proto::peer::{ActivityRate, DiagnoseRequest, Diagnostics, HotKey, SlowRequest};
+use flin_proto::peer::{
+    ActivityRate, ClientCount, DiagnoseRequest, Diagnostics, HotKey, SlowRequest,
+};
 
 use crate::api::resp::stats::Stats;
 
 const HOT_KEYS_MAX: usize = 20;
 const CLIENTS_MAX: u32 = 1_000;
+/// The maximum number of names, of users and of hosts whose clients are counted.
+const COUNTS_MAX: usize = 100;
 /// The maximum length of a client's line. A limit is needed because clients choose their own names.
 const LINE_CHARS_MAX: usize = 1_024;
 
@@ -42,14 +49,51 @@ pub(crate) fn diagnose(stats: &Stats, request: &DiagnoseRequest, now_ms: u64) ->
         }
     }
 
-    let clients = if request.clients_max > 0 { stats.clients() } else { Vec::new() };
-    let lines = clients.iter().map(|client| client.line());
-    for line in lines.filter(|line| line.contains(&request.client_filter)) {
+    if request.clients_max > 0 {
+        add_clients(stats.clients().iter().map(|client| client.line()), request, &mut diagnostics);
+    }
+    diagnostics
+}
+
+/// Lists and counts the clients that match the request's filter, given their `CLIENT LIST` lines.
+fn add_clients(
+    lines: impl Iterator<Item = String>,
+    request: &DiagnoseRequest,
+    diagnostics: &mut Diagnostics,
+) {
+    let filter = request.client_filter.to_lowercase();
+    let mut counts = BTreeMap::<_, BTreeMap<String, u64>>::new();
+    for line in lines {
+        let [name, user, address, library] =
+            ["name=", "user=", "addr=", "lib-name="].map(|start| field(&line, start));
+        if ![name, user, address, library].iter().any(|text| text.to_lowercase().contains(&filter))
+        {
+            continue;
+        }
+
+        let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
+        for (field, value) in [("name", name), ("user", user), ("host", host)] {
+            *counts.entry(field).or_default().entry(truncated(value)).or_default() += 1;
+        }
         diagnostics.clients_matching += 1;
         if diagnostics.clients.len() < request.clients_max.min(CLIENTS_MAX) as usize {
-            diagnostics.clients.push(line.chars().take(LINE_CHARS_MAX).collect());
+            diagnostics.clients.push(truncated(&line));
         }
     }
 
-    diagnostics
+    for (field, values) in counts {
+        let mut values: Vec<_> = values.into_iter().collect();
+        values.sort_by_key(|(_, count)| Reverse(*count));
+        for (value, count) in values.into_iter().take(COUNTS_MAX) {
+            diagnostics.client_counts.push(ClientCount { field: field.to_owned(), value, count });
+        }
+    }
+}
+
+fn field<'a>(line: &'a str, start: &str) -> &'a str {
+    line.split(' ').find_map(|word| word.strip_prefix(start)).unwrap_or_default()
+}
+
+fn truncated(text: &str) -> String {
+    text.chars().take(LINE_CHARS_MAX).collect()
 }

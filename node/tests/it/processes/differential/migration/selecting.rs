@@ -71,7 +71,9 @@ async fn write_that_spans_selected_and_other_keys_gives_the_right_values() {
 #[ignore = "needs a Redis server"]
 async fn flush_of_selected_keys_stops_the_import_and_deletes_nothing() {
     let (mut redis, mut flin) = tokio::join!(Server::redis(""), Server::flin());
-    for (selection, flush) in [(selection(&[(0, 0)], &[]), "FLUSHDB"), (selection(&[], &["a:*"]), "FLUSHALL")] {
+    for (selection, flush) in
+        [(selection(&[(0, 0)], &[]), "FLUSHDB"), (selection(&[], &["a:*"]), "FLUSHALL")]
+    {
         flin.run("FLUSHALL").await;
         redis.run("SET a:1 1").await;
         let migration = Migration::follow(&redis, target(&flin, selection)).await;
