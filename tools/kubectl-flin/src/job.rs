@@ -9,7 +9,6 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
-use jiff::Timestamp;
 use serde_json::{Value, json};
 use signal_hook::consts::{SIGINT, SIGTERM};
 
@@ -79,23 +78,22 @@ impl<'a> Job<'a> {
     /// Prints the Job's output until it ends, and fails if its command has failed.
     pub(crate) fn follow(&self) -> Result<()> {
         let pod = self.wait_for_start()?;
-        let mut since = None;
+        let container = format!("--container={CONTAINER}");
         loop {
-            let container = format!("--container={CONTAINER}");
-            let mut arguments = vec!["logs", &pod, &container, "--follow"];
-            arguments.extend(since.as_deref());
-            self.kubectl.show(&arguments, &self.is_interrupted)?;
-            since = Some(format!("--since-time={}", Timestamp::now()));
+            let arguments = ["logs", &pod, &container, "--follow"];
+            let is_shown = self.kubectl.show(&arguments, &self.is_interrupted)?;
 
             // The log may end before the status says so, and also ends when its connection breaks.
             for _ in 0..10 {
                 self.check_interrupted()?;
                 let pod = self.pod()?.context("the pod was deleted: run the command again")?;
                 if has_ended(&pod)? {
+                    ensure!(is_shown, "the command has succeeded, but its output is incomplete");
                     return Ok(());
                 }
                 sleep(POLL_INTERVAL);
             }
+            eprintln!("The pod's output was interrupted, and starts again from its beginning.");
         }
     }
 
@@ -193,6 +191,13 @@ fn adapt(mut template: Value, arguments: &[String], scratch_size: &str) -> Resul
         container.context("the backup pod has no container flin: upgrade the plugin")?;
     container["command"] = json!(["flin", "backup"]);
     container["args"] = json!(arguments);
+
+    // The output may contain values, which must not reach the pod's status.
+    container["terminationMessagePolicy"] = json!("File");
+    if let Some(variables) = container["env"].as_array_mut() {
+        variables.retain(|variable| variable["name"] != "FLIN_BACKUP_RESULT_FILE");
+    }
+
     container["resources"]["requests"]["ephemeral-storage"] = json!("0");
     container["resources"]["limits"]["ephemeral-storage"] = json!(scratch_size);
     push(&mut container["env"], json!({"name": "FLIN_BACKUP_SCRATCH", "value": SCRATCH_DIRECTORY}));

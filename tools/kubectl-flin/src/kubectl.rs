@@ -30,16 +30,19 @@ impl Kubectl {
         run(self.command().args(arguments), "")
     }
 
-    /// Runs `kubectl` with this process's output, until it exits or `should_stop` is set.
-    pub(crate) fn show(&self, arguments: &[&str], should_stop: &AtomicBool) -> Result<()> {
+    /// Runs `kubectl` with this process's output, until it exits or `should_stop` is set. Returns
+    /// whether it has succeeded.
+    pub(crate) fn show(&self, arguments: &[&str], should_stop: &AtomicBool) -> Result<bool> {
         let mut child = self.command().args(arguments).spawn().context("run kubectl")?;
-        while child.try_wait()?.is_none() {
+        loop {
+            if let Some(status) = child.try_wait()? {
+                return Ok(status.success());
+            }
             if should_stop.load(Relaxed) {
                 child.kill()?;
             }
             sleep(Duration::from_millis(50));
         }
-        Ok(())
     }
 
     /// Runs `kubectl get` with these arguments, and returns the listed objects.

@@ -41,7 +41,7 @@ pub fn import_file(path: &Path, target: &Target, monitor: &Monitor) -> Result {
     target.check()?;
     let selection = &target.endpoint.selection;
     let mut found = FoundKeys::default();
-    target.check_libraries(monitor, |emit| {
+    target.check_libraries(|emit| {
         read_file(&mut file, |event| match event {
             Event::Key(key) => {
                 found.add(selection, &key);

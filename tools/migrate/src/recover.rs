@@ -311,8 +311,9 @@ impl<'a> Recovery<'a> {
         }
 
         let rename = if self.replace { "RENAME" } else { "RENAMENX" };
-        let requests = [request![rename, temporary, name], request!["DEL", temporary]];
-        match self.target.pipeline(database, &requests)?.remove(0) {
+        let renamed = self.target.call(database, request![rename, temporary, name])?;
+        self.target.call(database, request!["DEL", temporary])?;
+        match renamed {
             // The key was either renamed by a request whose reply was lost, or just deleted.
             Value::Error(reason) if reason == "ERR no such key" => {
                 let reason = "it may not have been written; restore it again";

@@ -28,7 +28,7 @@ pub fn copy_server(
     permissions::require(source, method)?;
     let mut client = Client::connect(source)?;
     target.check()?;
-    target.check_libraries(monitor, |emit| read_libraries(&mut client, emit))?;
+    target.check_libraries(|emit| read_libraries(&mut client, emit))?;
     if target.replace && may_be_same_server(&mut client, &mut Client::lazy(&target.endpoint))? {
         return Err(Error::SameServer);
     }

@@ -37,9 +37,9 @@ pub struct HistoryEntry {
 /// The effect of a log entry on a key, or the key's state where the log begins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum KeyChange {
-    /// The key exists in a backup. The log does not show what happened to it just before.
+    /// The key exists. The history does not show what happened to it just before.
     Present,
-    /// The key is missing from a backup. The log does not show what happened to it just before.
+    /// The key is missing. The history does not show what happened to it just before.
     Absent,
     /// The key was created.
     Created,
@@ -88,7 +88,7 @@ impl Repository {
         let first = backups.iter().rposition(|backup| backup.time_ms <= since_ms).unwrap_or(0);
         self.progress.begin(backups.len() - first);
 
-        let mut history = History { key, since_ms, listed: None, visit };
+        let mut history = History { key, since_ms, state_before: None, listed: None, visit };
         for backup in &backups[first..] {
             match history.add_backup(self, backup, *backup == last, scratch) {
                 Err(Error::Key(_)) if *backup != last => {}
@@ -96,6 +96,7 @@ impl Repository {
             }
             self.progress.finish_partition();
         }
+        history.list_state_before()?;
         Ok(end_ms)
     }
 }
@@ -103,6 +104,8 @@ impl Repository {
 struct History<'a> {
     key: &'a [u8],
     since_ms: u64,
+    /// The key's state after its last change before `since_ms`, until that has been listed.
+    state_before: Option<KeyChange>,
     listed: Option<Listed>,
     visit: &'a mut dyn FnMut(HistoryEntry) -> Result<()>,
 }
@@ -133,7 +136,7 @@ impl History<'_> {
         // Show the key's state at the start, and after each gap in the archive.
         if self.listed.is_none_or(|listed| listed.index < snapshot.index) {
             let change = if record.is_some() { KeyChange::Present } else { KeyChange::Absent };
-            (self.visit)(HistoryEntry { time_ms: backup.time_ms, change, events: Vec::new() })?;
+            self.list(HistoryEntry { time_ms: backup.time_ms, change, events: Vec::new() })?;
             self.listed = Some(Listed { time: state.last_time, index: snapshot.index });
         }
 
@@ -176,10 +179,8 @@ impl History<'_> {
         let Some(expires) = record.as_ref().and_then(|record| expiry_if_due(record, time)) else {
             return Ok(record);
         };
-        if expires.0 >= self.since_ms {
-            let change = KeyChange::Expired;
-            (self.visit)(HistoryEntry { time_ms: expires.0, change, events: Vec::new() })?;
-        }
+        let change = KeyChange::Expired;
+        self.list(HistoryEntry { time_ms: expires.0, change, events: Vec::new() })?;
         Ok(None)
     }
 
@@ -197,7 +198,7 @@ impl History<'_> {
                 events.push(event.name);
             }
         }
-        if time.0 < self.since_ms || (before == after && events.is_empty()) {
+        if before == after && events.is_empty() {
             return Ok(());
         }
 
@@ -208,7 +209,26 @@ impl History<'_> {
             None if before.is_none() && events == ["hexpired"] => return Ok(()),
             None => KeyChange::Deleted,
         };
-        (self.visit)(HistoryEntry { time_ms: time.0, change, events })
+        self.list(HistoryEntry { time_ms: time.0, change, events })
+    }
+
+    /// Lists an entry. All entries before `since_ms` are reduced to the state that they leave.
+    fn list(&mut self, entry: HistoryEntry) -> Result<()> {
+        if entry.time_ms >= self.since_ms {
+            self.list_state_before()?;
+            return (self.visit)(entry);
+        }
+
+        self.state_before = Some(match entry.change {
+            KeyChange::Present | KeyChange::Created | KeyChange::Changed => KeyChange::Present,
+            _ => KeyChange::Absent,
+        });
+        Ok(())
+    }
+
+    fn list_state_before(&mut self) -> Result<()> {
+        let Some(change) = self.state_before.take() else { return Ok(()) };
+        (self.visit)(HistoryEntry { time_ms: self.since_ms, change, events: Vec::new() })
     }
 
     /// Returns the key's record, unless the key has expired by `time`.

@@ -213,9 +213,8 @@ impl Pipeline {
                 let context = context(call.command, stale_reads, mode);
                 let is_blocking = matches!(procedure, Procedure::Wait(_));
 
-                // The other procedures spend most of their time waiting for data or for commits.
-                let is_timed =
-                    matches!(procedure, Procedure::Operations(_) | Procedure::Database(_));
+                // The other procedures spend most of their time waiting, for example for commits.
+                let is_timed = matches!(procedure, Procedure::Database(_));
                 let now_us = || if is_timed { self.services.clock.monotonic_us() } else { 0 };
                 let began_us = now_us();
                 let reply = context.run(&call, procedure).await;

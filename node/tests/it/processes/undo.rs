@@ -157,6 +157,26 @@ async fn time_before_a_transaction_has_all_keys_that_it_deleted() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs running nodes"]
+async fn history_since_a_time_begins_with_the_state_at_that_time() {
+    let archived = Archived::start(1).await;
+    let redis = &archived.redis;
+    send_all(redis, &["SET early 1"]).await;
+    archived.archive();
+    send_all(redis, &["SET late 1", "DEL early", "SET marker 1"]).await;
+    archived.archive();
+    send_all(redis, &["DEL marker"]).await;
+    archived.archive();
+    let since = archived.last_existed("marker").await;
+
+    let history = archived.answer(&format!("history late --since {since}")).await;
+    assert!(history.starts_with(&format!("{since}  exists\n")), "{history}");
+    let error =
+        failure(&archived.cluster, &archived.line(&format!("history early --since {since}"))).await;
+    assert!(error.contains("has no key early"), "{error}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs running nodes"]
 async fn large_key_never_appears_with_elements_missing() {
     let archived = Archived::start(1).await;
     let redis = &archived.redis;
@@ -201,7 +221,7 @@ async fn history_tells_changes_deletions_and_expiry_apart() {
     let lines = history.lines().map(|line| line.parse::<serde_json::Value>().expect(line));
     let changes: Vec<_> =
         lines.filter_map(|line| Some(line["change"].as_str()?.to_owned())).collect();
-    assert_eq!(changes, ["in backup", "changed", "deleted", "created", "changed", "expired"]);
+    assert_eq!(changes, ["exists", "changed", "deleted", "created", "changed", "expired"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]

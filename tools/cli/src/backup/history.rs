@@ -90,8 +90,8 @@ impl BackupJob {
         let archived_until = rfc_3339(end_ms?);
         if !has_existed {
             return Err(Failure::Invalid(format!(
-                "the archive has no key {} in database {} up to {archived_until}\ncheck --db, and \
-                 give the key's full name instead of a pattern",
+                "the archive has no key {} in database {} up to {archived_until}\ncheck --db and \
+                 --since, and give the key's full name instead of a pattern",
                 options.key,
                 options.database.number()
             )));
@@ -154,8 +154,8 @@ fn parts(element: Element) -> Option<Vec<Bytes>> {
 impl From<HistoryEntry> for Change {
     fn from(HistoryEntry { time_ms, change, events }: HistoryEntry) -> Change {
         let change = match change {
-            KeyChange::Present => "in backup",
-            KeyChange::Absent => "not in backup",
+            KeyChange::Present => "exists",
+            KeyChange::Absent => "missing",
             KeyChange::Created => "created",
             KeyChange::Changed => "changed",
             KeyChange::Deleted => "deleted",

@@ -154,7 +154,10 @@ fn archiving_namespace(exit_code: i32) -> Namespace {
 
     let deployment = |cluster, task| {
         let labels = json!({"app.kubernetes.io/instance": cluster, "flin.io/backup-task": "t"});
-        let env = json!([{"name": "FLIN_BACKUP_STORE", "value": format!("{cluster}-{task}")}]);
+        let env = json!([
+            {"name": "FLIN_BACKUP_STORE", "value": format!("{cluster}-{task}")},
+            {"name": "FLIN_BACKUP_RESULT_FILE", "value": "/dev/termination-log"},
+        ]);
         let pod = json!({"containers": [{"name": "flin", "args": [task], "env": env}]});
         json!({"spec": {"template": {"metadata": {"labels": labels}, "spec": pod}}})
     };
@@ -183,6 +186,8 @@ fn restore_runs_in_a_copy_of_the_archiving_pod_and_deletes_it() {
         "restore --cluster-id=c1 --time=T --db=1 --match=$$(FLIN_BACKUP_KEY)* --dry-run";
     assert_eq!(container["args"], json!(arguments.split(' ').collect::<Vec<_>>()));
     assert_eq!(container["env"][0]["value"], "demo-archive");
+    assert!(!container.to_string().contains("termination-log"));
+    assert_eq!(container["terminationMessagePolicy"], "File");
     assert_eq!(template["metadata"]["labels"], json!({"app.kubernetes.io/instance": "demo"}));
     assert!(namespace.read("calls").ends_with("delete jobs new --wait=false\n"));
 }

@@ -22,13 +22,20 @@ const RETENTION_MS: i64 = 10 * 60_000;
 pub(super) struct Expiries {
     /// The times, by a hash of the database, the key's name and the [`Part`]. A time may outlive
     /// its key, which only causes a needless copy.
-    times: HashMap<u64, i64>,
+    times: HashMap<u64, Times>,
     /// The id of the fields of the key that is being copied.
     copied_fields: u64,
     pruned_ms: i64,
 }
 
-/// What a time applies to. The time of a hash's fields is the earliest that any of them had.
+/// The range of the expiry times that a hash's fields have had. A key has only one time.
+#[derive(Clone, Copy)]
+struct Times {
+    earliest_ms: i64,
+    latest_ms: i64,
+}
+
+/// What some times apply to.
 #[derive(Clone, Copy, Hash)]
 enum Part {
     Key,
@@ -46,7 +53,7 @@ impl Expiries {
                 self.copied_fields = self.id(key.database, &key.name, Part::Fields);
             }
             Event::Element(Element::Field { expiry_ms: Some(ms), .. }) => {
-                self.lower(self.copied_fields, ms.cast_signed());
+                self.widen(self.copied_fields, ms.cast_signed());
             }
             _ => {}
         }
@@ -71,9 +78,9 @@ impl Expiries {
             }
             _ if replaces_keys(command, request) => self.replace(database, key, time),
             b"expire" | b"pexpire" | b"expireat" | b"pexpireat" | b"persist" => {
-                self.set(self.id(database, key, Part::Key), time);
+                self.set(self.id(database, key, Part::Key), time.map(Times::at));
             }
-            b"hpexpireat" => self.lower(self.id(database, key, Part::Fields), time.unwrap_or(0)),
+            b"hpexpireat" => self.widen(self.id(database, key, Part::Fields), time.unwrap_or(0)),
             b"copy" | b"rename" | b"renamenx" => {
                 for part in PARTS {
                     let from = self.id(database, key, part);
@@ -91,37 +98,46 @@ impl Expiries {
     /// Returns whether a key or one of its fields expires by `horizon_ms`.
     pub(super) fn is_due(&self, database: u64, name: &[u8], horizon_ms: i64) -> bool {
         PARTS.into_iter().any(|part| {
-            self.times.get(&self.id(database, name, part)).is_some_and(|ms| *ms <= horizon_ms)
+            self.times
+                .get(&self.id(database, name, part))
+                .is_some_and(|times| times.earliest_ms <= horizon_ms)
         })
     }
 
     /// Forgets old times. All writes from before `replayed_ms` must have been replayed.
     pub(super) fn prune(&mut self, replayed_ms: i64) {
         if replayed_ms - self.pruned_ms >= RETENTION_MS {
-            self.times.retain(|_, ms| *ms >= replayed_ms - RETENTION_MS);
+            self.times.retain(|_, times| times.latest_ms >= replayed_ms - RETENTION_MS);
             self.pruned_ms = replayed_ms;
         }
     }
 
     fn replace(&mut self, database: u64, name: &[u8], expiry_ms: Option<i64>) {
-        self.set(self.id(database, name, Part::Key), expiry_ms);
+        self.set(self.id(database, name, Part::Key), expiry_ms.map(Times::at));
         self.set(self.id(database, name, Part::Fields), None);
     }
 
-    fn set(&mut self, id: u64, expiry_ms: Option<i64>) {
-        match expiry_ms {
-            Some(ms) => self.times.insert(id, ms),
+    fn set(&mut self, id: u64, times: Option<Times>) {
+        match times {
+            Some(times) => self.times.insert(id, times),
             None => self.times.remove(&id),
         };
     }
 
-    fn lower(&mut self, id: u64, expiry_ms: i64) {
-        let earliest = self.times.entry(id).or_insert(expiry_ms);
-        *earliest = expiry_ms.min(*earliest);
+    fn widen(&mut self, id: u64, expiry_ms: i64) {
+        let times = self.times.entry(id).or_insert(Times::at(expiry_ms));
+        times.earliest_ms = times.earliest_ms.min(expiry_ms);
+        times.latest_ms = times.latest_ms.max(expiry_ms);
     }
 
     fn id(&self, database: u64, name: &[u8], part: Part) -> u64 {
         self.times.hasher().hash_one((database, name, part))
+    }
+}
+
+impl Times {
+    fn at(ms: i64) -> Self {
+        Times { earliest_ms: ms, latest_ms: ms }
     }
 }
 
@@ -154,6 +170,20 @@ fn expiry_of(command: &[u8], rest: &[Bytes], sent_ms: i64) -> Option<i64> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn hash_is_remembered_until_its_last_field_has_expired() {
+        let mut expiries = Expiries::default();
+        for ms in [1, 3 * RETENTION_MS] {
+            let request = flin_rdb::request!["hpexpireat", "k", ms, "FIELDS", 1_i64, ms];
+            expiries.record_write(0, b"hpexpireat", &request, 0);
+        }
+
+        expiries.prune(2 * RETENTION_MS);
+        assert!(expiries.is_due(0, b"k", 3 * RETENTION_MS));
+        expiries.prune(5 * RETENTION_MS);
+        assert!(!expiries.is_due(0, b"k", i64::MAX));
+    }
 
     #[test]
     fn key_is_due_from_the_earliest_time_that_its_writes_have_left() {

@@ -66,35 +66,32 @@ impl Target {
     /// Checks that no library emitted by `source` would replace a different library of the same
     /// name in the target, unless replacing is allowed. A selection never replaces a library,
     /// because another application may be using it.
-    pub(crate) fn check_libraries(
-        &self,
-        monitor: &Monitor,
-        source: impl FnOnce(Emit<'_>) -> Result,
-    ) -> Result {
-        let keeps_libraries = !self.endpoint.selection.is_everything();
+    pub(crate) fn check_libraries(&self, source: impl FnOnce(Emit<'_>) -> Result) -> Result {
         let mut existing = HashMap::new();
-        if keeps_libraries || !self.replace {
-            read_libraries(&mut Client::lazy(&self.endpoint), &mut |event| {
-                if let Event::Library(code) = event {
-                    existing.insert(library_name(&code), code);
-                }
-                Ok(())
-            })?;
+        if self.endpoint.selection.is_everything() && !self.replace {
+            existing = libraries_by_name(&mut Client::lazy(&self.endpoint))?;
         }
 
         source(&mut |event| {
             let Event::Library(code) = event else { return Ok(()) };
             let name = library_name(&code);
-            if existing.get(&name).is_none_or(|other| *other == code) {
-                return Ok(());
-            }
-            if !keeps_libraries {
+            if existing.get(&name).is_some_and(|other| *other != code) {
                 return Err(Error::OtherLibrary { address: self.endpoint.address.clone(), name });
             }
-            monitor.omit(format!("library {name}: the target has a different one with this name"));
             Ok(())
         })
     }
+}
+
+fn libraries_by_name(client: &mut Client) -> Result<HashMap<String, Bytes>> {
+    let mut libraries = HashMap::new();
+    read_libraries(client, &mut |event| {
+        if let Event::Library(code) = event {
+            libraries.insert(library_name(&code), code);
+        }
+        Ok(())
+    })?;
+    Ok(libraries)
 }
 
 /// Returns the first line of a library, such as `#!lua name=greetings`.
@@ -165,8 +162,13 @@ impl Loader<'_> {
         };
 
         match self.client.call(0, request)? {
-            // `Target::check_libraries` has already reported it if the existing library differs.
-            Value::Error(reason) if reason.ends_with("' already exists") => {}
+            Value::Error(reason) if reason.ends_with("' already exists") => {
+                let name = library_name(code);
+                if libraries_by_name(&mut self.client)?.get(&name) != Some(code) {
+                    let problem = "the target has a different one with this name";
+                    self.monitor.omit(format!("library {name}: {problem}"));
+                }
+            }
             Value::Error(reason) => {
                 self.monitor.omit(format!("library \"{}\": {reason}", shebang(code)));
             }
