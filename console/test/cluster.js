@@ -81,7 +81,7 @@ export class Cluster {
   /** Starts a node that was killed, and waits until it serves. */
   async restart(node) {
     const [program, ...words] = this.commands[node];
-    const child = spawn(program, words, { stdio: "ignore" });
+    const child = spawn(program, words, { stdio: "ignore", env: { FLIN_MEMORY_BYTES: "1GiB" } });
     this.restarted.push({ child, ended: once(child, "exit") });
     await until(
       () =>

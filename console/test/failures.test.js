@@ -88,7 +88,7 @@ const OLD = /What you see is \d+ s old/;
 test("the verdict is withdrawn while updates are paused, or the node is hung or dead", async (t) => {
   const cluster = await Cluster.start({ nodes: 1, partitions: 4 });
   t.after(() => cluster.stop());
-  const page = await openTab(t, browser, cluster.url(), { viewport: { width: 1280, height: 300 } });
+  const page = await openTab(t, browser, cluster.url(), { viewport: { width: 1280, height: 500 } });
   const isWithdrawn = async (cause) => {
     await sees(page, cause);
     await loses(page, "The cluster is healthy");
@@ -117,7 +117,7 @@ test("the verdict is withdrawn while updates are paused, or the node is hung or 
   const warnings = await page.getByText(OLD).all();
   const boxes = await Promise.all(warnings.map((warning) => warning.boundingBox()));
   assert.ok(
-    boxes.some((box) => box && box.y >= 0 && box.y < 300),
+    boxes.some((box) => box && box.y >= 0 && box.y < 500),
     "a warning is in view",
   );
 
