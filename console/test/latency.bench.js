@@ -16,7 +16,8 @@ const RATE = process.env.RATE ?? "2000";
 const OVERVIEW = [
   ["overview", {}, 2],
   ["history", {}, 2],
-  ["backlog", {}, 3],
+  ["backlog/queues", {}, 3],
+  ["backlog/groups", {}, 3],
 ];
 const NODES = [
   ["overview", {}, 2],
@@ -27,7 +28,8 @@ const QUEUES = [["queues", {}, 3]];
 const DEAD_MESSAGES = [
   ["queue", { name: "photos" }, 1],
   ["redrive", { name: "photos" }, 1],
-  ["queue/messages", { name: "photos", state: "dead" }, 5],
+  ["queue/messages", { name: "photos", state: "dead" }, 2],
+  ["queue/reasons", { name: "photos" }, 3],
 ];
 const LIVE_TAIL = [
   ["topic", { name: "orders" }, 1],

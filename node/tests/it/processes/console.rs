@@ -44,7 +44,8 @@ async fn console_writes_before_the_upgrade_is_finalized() {
     cluster.redis(0).await;
     cluster.ready().await;
 
-    let response = call(&cluster, "key/command", r#"{"database":3,"words":["SET","k","v"]}"#).await;
+    let change = r#"{"database":3,"shown":[[["TYPE","k"],"none"]],"writes":[["SET","k","v"]]}"#;
+    let response = call(&cluster, "key/change", change).await;
     assert!(response.starts_with("HTTP/1.1 200"), "{response}");
 }
 
