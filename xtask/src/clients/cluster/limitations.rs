@@ -1,5 +1,5 @@
 //! The checks that a client fails on Redis Cluster too, if it was connected during a change. New
-//! clients must pass every check.
+//! clients must pass every check against Flin.
 
 use super::Phase::{self, DeadFollower, DeadLeader, LeaderReturned, ScaledUp};
 use super::checks::Check::{self, Count, Events, ReplicaCount, ReplicaScan, Scan, ShardChannels};
@@ -21,7 +21,7 @@ pub(super) fn find(library: &str, server: Kind, phase: Phase, check: Check) -> O
             Some(Limitation::WrongResult)
         }
         // Flin fails their first count, but these libraries do not refresh their topology for that.
-        ("node-redis" | "ioredis" | "jedis", ScaledUp, Count | ReplicaCount) => {
+        ("node-redis" | "ioredis" | "jedis" | "redisson", ScaledUp, Count | ReplicaCount) => {
             Some(Limitation::WrongResult)
         }
         // ioredis forgets a dead primary, and only learns its successor from a command with a key.
@@ -37,4 +37,10 @@ pub(super) fn find(library: &str, server: Kind, phase: Phase, check: Check) -> O
         | ("redisson", ScaledUp, Events | ShardChannels) => Some(Limitation::NoRecovery),
         _ => None,
     }
+}
+
+/// Returns whether even a new client fails. Redis lists a dead primary in `CLUSTER SHARDS` beside
+/// its successor, and go-redis then sends the commands for all primaries to it.
+pub(super) fn affects_new_clients(library: &str, server: Kind, phase: Phase) -> bool {
+    (library, server, phase) == ("go-redis", Kind::Redis, DeadLeader)
 }

@@ -144,6 +144,11 @@ impl Trial<'_> {
             if phase == Phase::Healthy {
                 report.add("use of replicas", check_use_of_replicas(checker, &self.nodes));
             }
+            if report.has_failed && limitations::affects_new_clients(checker.library, server, phase)
+            {
+                report.has_failed = false;
+                report.details.insert_str(0, "        known limitations:\n");
+            }
 
             let name = format!("{} {phase:?} against {}", checker.library, server.name());
             let status = if report.has_failed { "FAILED" } else { "ok" };
