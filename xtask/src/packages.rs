@@ -106,21 +106,6 @@ const PEERS: &[Requirement] = &[Requirement {
     purpose: "comparing Flin with Redis",
 }];
 
-/// The requirements of RabbitMQ and Kafka.
-const MESSAGING: &[Requirement] = &[
-    Requirement {
-        present: || find("epmd").is_some(),
-        package: "erlang-nox",
-        purpose: "running RabbitMQ",
-    },
-    Requirement {
-        present: || find("java").is_some(),
-        package: "default-jre-headless",
-        purpose: "running Kafka",
-    },
-    Requirement { present: || find("mvn").is_some(), package: "maven", purpose: "fetching Kafka" },
-];
-
 /// The requirements of client libraries in other languages. Each library is installed with its
 /// language's package manager.
 const CLIENTS: &[Requirement] = &[
@@ -209,8 +194,6 @@ pub(crate) enum Purpose {
     Docs,
     /// Run third-party servers for comparison.
     Compare,
-    /// Run third-party servers for comparison, including RabbitMQ and Kafka.
-    CompareMessaging,
     /// Run client libraries in other languages against Flin and Redis.
     Clients,
     /// Run frameworks on top of the client libraries.
@@ -237,7 +220,6 @@ pub(crate) fn ensure(step: &Step, purpose: Purpose) -> Result<()> {
         Purpose::Console => &[BUILD, NODE_JS, BROWSER],
         Purpose::Docs => &[BUILD, PEERS, NODE_JS, BROWSER],
         Purpose::Compare => &[BUILD, PEERS],
-        Purpose::CompareMessaging => &[BUILD, PEERS, MESSAGING],
         Purpose::Clients => &[BUILD, PEERS, NODE_JS, CLIENTS],
         Purpose::Frameworks => &[BUILD, PEERS, NODE_JS, CLIENTS, FRAMEWORKS],
         Purpose::Cluster => &[BUILD, CLUSTER],

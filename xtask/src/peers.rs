@@ -1,9 +1,8 @@
 //! Installs the third-party servers that Flin is compared with, except for those built from Go
 //! modules.
 //!
-//! Kvrocks and PostgreSQL come from conda-forge, and Kafka from the Maven repository. RabbitMQ is
-//! unpacked from its Debian package, because installing the package would start a service. This
-//! module also builds the load generator for Kafka and RabbitMQ.
+//! Kvrocks and PostgreSQL come from conda-forge. Prometheus is unpacked from its Debian package,
+//! because installing the package would start a service.
 
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
@@ -11,11 +10,9 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result};
 
 use crate::conda;
-use crate::gotools::build;
-use crate::programs::fetch_jars;
 use crate::progress::Step;
 use crate::shell::{is_root, run};
-use crate::workspace::{Key, Workspace, fill_once, remove_older};
+use crate::workspace::{Workspace, fill_once};
 
 const KVROCKS: &str = "2.14";
 const POSTGRES: &str = "18";
@@ -57,13 +54,6 @@ fn ensure_conda(cache: &Path, step: &Step, package: &str, version: &str) -> Resu
     Ok(prefix.join("bin"))
 }
 
-/// Ensures that RabbitMQ is unpacked, and returns its directory.
-pub(crate) fn ensure_rabbitmq(workspace: &Workspace, step: &Step) -> Result<PathBuf> {
-    let dir = workspace.cache.join("peers/rabbitmq");
-    unpack_debian_package(step, "rabbitmq-server", &dir)?;
-    Ok(dir.join("usr/lib/rabbitmq/lib"))
-}
-
 /// Ensures that `prometheus` and `promtool` are unpacked, and returns their directory.
 pub(crate) fn ensure_prometheus(workspace: &Workspace, step: &Step) -> Result<PathBuf> {
     let dir = workspace.cache.join("peers/prometheus");
@@ -88,35 +78,6 @@ fn unpack_debian_package(step: &Step, name: &str, dir: &Path) -> Result<()> {
             package.with_context(|| format!("apt-get did not download the package {name}"))?;
         run("dpkg-deb").arg("--extract").arg(package).arg(dir).logged(step.log())
     })
-}
-
-/// Ensures that the pinned version of Kafka is downloaded, and returns the directory of its jars.
-pub(crate) fn ensure_kafka(workspace: &Workspace, step: &Step) -> Result<PathBuf> {
-    let source = workspace.root.join("e2e/peers/kafka");
-    let dir = cache_dir_for(workspace, "kafka-", &source)?;
-    fill_unless_cached(step, &dir, || fetch_jars(&source, &dir, step))?;
-    Ok(dir)
-}
-
-/// Ensures that the load generator for RabbitMQ and Kafka is built, and returns its path.
-pub(crate) fn ensure_load_generator(workspace: &Workspace, step: &Step) -> Result<PathBuf> {
-    let source = workspace.root.join("e2e/peers/load");
-    let dir = cache_dir_for(workspace, "load-", &source)?;
-    let program = dir.join("load");
-    fill_unless_cached(step, &dir, || build(workspace, &source, &program, step))?;
-    Ok(program)
-}
-
-/// Returns the cache directory for artifacts built from the files in `source`, and removes the
-/// directories of older versions.
-fn cache_dir_for(workspace: &Workspace, prefix: &str, source: &Path) -> Result<PathBuf> {
-    let peers = workspace.cache.join("peers");
-    let key = Key::default().add_files(source)?.short();
-    let dir = peers.join(format!("{prefix}{key}"));
-    std::fs::create_dir_all(&dir)
-        .with_context(|| format!("create the directory {}", dir.display()))?;
-    remove_older(&peers, prefix, &dir)?;
-    Ok(dir)
 }
 
 /// Populates a directory with `fill`. If it is already populated, only notes that the step was

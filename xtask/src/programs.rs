@@ -175,7 +175,7 @@ pub(crate) fn pip(command: &str) -> Run {
 }
 
 /// Downloads all dependencies listed in the `pom.xml` in `source` into `jars`.
-pub(crate) fn fetch_jars(source: &Path, jars: &Path, step: &Step) -> Result<()> {
+fn fetch_jars(source: &Path, jars: &Path, step: &Step) -> Result<()> {
     run("mvn")
         .args(["--batch-mode", "--no-transfer-progress", "--file"])
         .arg(source.join("pom.xml"))

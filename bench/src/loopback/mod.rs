@@ -1,6 +1,6 @@
 //! The benchmark without Kubernetes. Flin nodes and a Redis server run on loopback and take turns
 //! under load from `flin bench`. Clusters of other stores are measured too if their binaries are
-//! available, under load from `flin-bench load` or the generator in `e2e/peers/load`.
+//! available, under load from `flin-bench load`.
 //!
 //! Each workload runs once per round on each store, and every round starts with a different store.
 //! The servers' CPU and disk usage during a run is read from the kernel.
@@ -15,7 +15,6 @@ pub(crate) mod embedded;
 pub(crate) mod floor;
 pub(crate) mod interfaces;
 pub(crate) mod larger_than_memory;
-mod messaging;
 mod nodes;
 mod postgres;
 mod process;

@@ -10,7 +10,6 @@ use anyhow::{Context, Result};
 use clap::Args;
 use flin_kit::node::dev_args;
 
-use super::messaging::{self, versioned};
 use super::postgres::Postgres;
 use super::sibling_binary;
 use super::system::{Ports, System};
@@ -28,16 +27,6 @@ pub(super) struct Programs {
     /// and T2.
     #[arg(long)]
     nats: Option<PathBuf>,
-    /// The RabbitMQ directory. If set, three RabbitMQ servers are also measured, with Q1.
-    #[arg(long, requires = "load")]
-    rabbitmq: Option<PathBuf>,
-    /// The directory that contains Kafka's jars. If set, three brokers are also measured, with T1
-    /// and T2.
-    #[arg(long, requires = "load")]
-    kafka: Option<PathBuf>,
-    /// The binary built from `e2e/peers/load`, which generates the load for RabbitMQ and Kafka.
-    #[arg(long)]
-    load: Option<PathBuf>,
     /// The Kvrocks binary, for `flin-bench larger-than-memory`.
     #[arg(long)]
     kvrocks: Option<PathBuf>,
@@ -61,9 +50,7 @@ impl Programs {
     pub(super) fn peers(&self) -> Vec<System> {
         let etcd = self.etcd.as_ref().map(|_| System::EtcdThree);
         let nats = self.nats.as_ref().map(|_| System::NatsThree);
-        let rabbitmq = self.rabbitmq.as_ref().map(|_| System::RabbitmqThree);
-        let kafka = self.kafka.as_ref().map(|_| System::KafkaThree);
-        [etcd, nats, rabbitmq, kafka].into_iter().flatten().collect()
+        [etcd, nats].into_iter().flatten().collect()
     }
 
     /// Returns the name and version of every store that Flin is compared with.
@@ -87,22 +74,7 @@ impl Programs {
             let server = self.postgres()?.program("postgres");
             versions.insert("PostgreSQL".to_owned(), version(server, "(PostgreSQL) ")?);
         }
-        if let Some(folder) = &self.rabbitmq {
-            let (_, version) = versioned(folder, "rabbitmq_server-", "")?;
-            versions.insert("RabbitMQ".to_owned(), version);
-        }
-        if let Some(jars) = &self.kafka {
-            versions.insert("Kafka".to_owned(), versioned(jars, "kafka-clients-", ".jar")?.1);
-        }
         Ok(versions)
-    }
-
-    /// Returns the binary built from `e2e/peers/load`.
-    ///
-    /// # Errors
-    /// Fails if its path was not given.
-    pub(super) fn load(&self) -> Result<&Path> {
-        self.load.as_deref().context("no external load generator was given (--load)")
     }
 
     /// Returns the PostgreSQL installation.
@@ -173,15 +145,6 @@ impl Programs {
                     Ok(command)
                 };
                 (0..system.nodes()).map(server).collect()
-            }
-            System::RabbitmqThree => {
-                let install_dir = self.rabbitmq.as_ref().context("--rabbitmq was not given")?;
-                let (program, _) = versioned(install_dir, "rabbitmq_server-", "")?;
-                messaging::rabbitmq(&program, ports, system.nodes(), folder)
-            }
-            System::KafkaThree => {
-                let jars = self.kafka.as_ref().context("--kafka was not given")?;
-                messaging::kafka(jars, ports, system.nodes(), folder)
             }
         }
     }

@@ -15,7 +15,6 @@ use rand::SeedableRng as _;
 use rand::rngs::SmallRng;
 
 use super::disk;
-use super::messaging;
 use super::postgres::Postgres;
 use super::process::{Usage, await_idle, child_with_argument, memory_kib};
 use super::program::Programs;
@@ -39,8 +38,6 @@ pub(super) struct Store {
     /// The server processes, in node order. These are either the spawned processes or their
     /// children.
     processes: Vec<u32>,
-    /// The load generator for a store that none of Flin's tools can talk to.
-    external_generator: Option<PathBuf>,
     /// The installation that provides the client tools, if the store is PostgreSQL.
     pub(super) postgres: Option<Postgres>,
 }
@@ -60,21 +57,9 @@ impl Store {
             .with_context(|| format!("create the directory {}", folder.display()))?;
 
         let commands = programs.commands(system, ports, &folder)?;
-        let external_generator = system
-            .needs_external_generator()
-            .then(|| programs.load())
-            .transpose()?
-            .map(Path::to_owned);
         let postgres = (system == System::Postgres).then(|| programs.postgres()).transpose()?;
-        let mut store = Store {
-            system,
-            ports,
-            folder,
-            children: Vec::new(),
-            processes: Vec::new(),
-            external_generator,
-            postgres,
-        };
+        let mut store =
+            Store { system, ports, folder, children: Vec::new(), processes: Vec::new(), postgres };
 
         for mut command in commands {
             command.envs(programs.preload.iter().map(|library| ("LD_PRELOAD", library)));
@@ -216,18 +201,11 @@ impl Store {
     /// Fails if the generator has not been built.
     pub(super) fn generator(&self, workload: &Workload) -> Result<Command> {
         let address = |node| format!("127.0.0.1:{}", self.ports.client(node));
-        if let Some(program) = &self.external_generator {
-            let members: Vec<String> = (0..self.system.nodes()).map(address).collect();
-            let mut command = Command::new(program);
-            command.args([workload.verb(), "--members", &members.join(",")]);
-            return Ok(command);
-        }
-
         let store = match self.system {
             System::EtcdThree => "etcd",
             System::NatsThree => "nats",
             System::FlinThree if workload.has_messages() => "flin",
-            System::RabbitmqThree | System::KafkaThree | System::Postgres => {
+            System::Postgres => {
                 bail!("no load generator is configured for this store")
             }
             System::FlinOne
@@ -278,16 +256,11 @@ impl Store {
         Ok(all)
     }
 
-    /// Shuts the store down gracefully and removes its data. Servers that might wait for each other
-    /// during shutdown are killed instead.
+    /// Shuts the store down gracefully and removes its data.
     ///
     /// # Errors
     /// Fails if the store does not exit in time.
     pub(super) fn stop(mut self) -> Result<()> {
-        if self.system.needs_external_generator() {
-            return Ok(());
-        }
-
         for child in &self.children {
             child.signal(Signal::TERM)?;
         }
@@ -328,17 +301,6 @@ impl Store {
                 .all(|node| get(self.ports.client(node), "/health", "\"health\":\"true\"").is_ok()),
             System::NatsThree => nodes
                 .all(|node| get(self.ports.http(node), "/healthz", "\"status\":\"ok\"").is_ok()),
-            System::RabbitmqThree => {
-                let connected =
-                    messaging::rabbitmq_peer_connections(&self.folder, self.system.nodes());
-                self.log_text().matches("completed with").count() == nodes.len()
-                    && connected >= nodes.len()
-            }
-            // An open port is enough, because creating a topic waits until the brokers know each
-            // other.
-            System::KafkaThree => nodes.all(|node| {
-                TcpStream::connect((Ipv4Addr::LOCALHOST, self.ports.client(node))).is_ok()
-            }),
         }
     }
 

@@ -30,14 +30,10 @@ pub(super) enum System {
     EtcdThree,
     /// Three NATS servers that sync before they reply, with every key replicated on all three.
     NatsThree,
-    /// Three RabbitMQ servers with quorum queues.
-    RabbitmqThree,
-    /// Three Kafka brokers that sync before they reply.
-    KafkaThree,
 }
 
 impl System {
-    pub(super) const ALL: [System; 12] = [
+    pub(super) const ALL: [System; 10] = [
         System::FlinOne,
         System::FlinThree,
         System::RedisAlways,
@@ -48,13 +44,10 @@ impl System {
         System::Postgres,
         System::EtcdThree,
         System::NatsThree,
-        System::RabbitmqThree,
-        System::KafkaThree,
     ];
 
     /// The clusters that are compared with three Flin nodes. They do not speak RESP.
-    pub(super) const PEERS: [System; 4] =
-        [System::EtcdThree, System::NatsThree, System::RabbitmqThree, System::KafkaThree];
+    pub(super) const PEERS: [System; 2] = [System::EtcdThree, System::NatsThree];
 
     /// Returns the name that is shown in tables.
     pub(super) const fn title(self) -> &'static str {
@@ -69,8 +62,6 @@ impl System {
             System::Postgres => "PostgreSQL, synchronous standby",
             System::EtcdThree => "etcd, three members",
             System::NatsThree => "NATS, three servers",
-            System::RabbitmqThree => "RabbitMQ, three servers",
-            System::KafkaThree => "Kafka, three brokers",
         }
     }
 
@@ -82,12 +73,7 @@ impl System {
             | System::FloorOne
             | System::Kvrocks => 1,
             System::Postgres => 2,
-            System::FlinThree
-            | System::FloorThree
-            | System::EtcdThree
-            | System::NatsThree
-            | System::RabbitmqThree
-            | System::KafkaThree => 3,
+            System::FlinThree | System::FloorThree | System::EtcdThree | System::NatsThree => 3,
         }
     }
 
@@ -97,24 +83,19 @@ impl System {
 
     /// Returns whether the system is a key-value store.
     pub(super) const fn has_keys(self) -> bool {
-        !self.needs_external_generator() && !matches!(self, System::Postgres)
+        !matches!(self, System::Postgres)
     }
 
     /// Returns whether the system has queues that are replicated on three nodes and from which
     /// workers can lease messages.
     pub(super) const fn has_queues(self) -> bool {
-        matches!(self, System::FlinThree | System::NatsThree | System::RabbitmqThree)
+        matches!(self, System::FlinThree | System::NatsThree)
     }
 
     /// Returns whether the system has topics that are replicated on three nodes and that consumer
     /// groups can read.
     pub(super) const fn has_topics(self) -> bool {
-        matches!(self, System::FlinThree | System::NatsThree | System::KafkaThree)
-    }
-
-    /// Returns whether only the generator in `e2e/peers/load` can talk to the system.
-    pub(super) const fn needs_external_generator(self) -> bool {
-        matches!(self, System::RabbitmqThree | System::KafkaThree)
+        matches!(self, System::FlinThree | System::NatsThree)
     }
 
     /// Returns whether the system is one of the [`System::PEERS`].

@@ -168,8 +168,7 @@ impl Workload {
         if self.has_messages() { 0 } else { self.prefix().len() + 12 }
     }
 
-    /// Returns the generator's arguments. `--pipeline` is omitted when it has its default of 1,
-    /// because the peers' generator does not accept it.
+    /// Returns the generator's arguments.
     pub(super) fn arguments(&self) -> Vec<String> {
         let parts = match self.about {
             About::Keys => None,

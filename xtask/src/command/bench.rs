@@ -4,7 +4,7 @@
 use std::fs;
 use std::path::PathBuf;
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, ensure};
 use clap::Args;
 
 use crate::cargo::{self, Profile};
@@ -118,9 +118,8 @@ pub(crate) struct Options {
     /// Benchmark the embedded library against RocksDB (accepts only --rounds)
     #[arg(long, conflicts_with_all = ["peers", "only", "seconds", "out"])]
     embedded: bool,
-    /// Also benchmark clusters of these systems in the same run: etcd and nats, or with --local
-    /// also rabbitmq (Q1) and kafka (T1, T2)
-    #[arg(long, value_delimiter = ',')]
+    /// Also benchmark clusters of these systems in the same run
+    #[arg(long, value_delimiter = ',', value_parser = ["etcd", "nats"])]
     peers: Vec<String>,
     /// Run only this subject (listed by `flin-e2e bench --help`) or workload. With --local: S1 to
     /// S3, C1 to C3, Q1, T1 or T2, as in local.json. With --redis or --scale-out: a name from the
@@ -144,7 +143,6 @@ pub(crate) struct Options {
 }
 
 pub(crate) fn bench(workspace: &Workspace, options: Options) -> Result<()> {
-    check_peer_names(&options.peers, options.local)?;
     ensure!(options.commands || options.large.is_none(), "--large requires --commands");
     let progress = Progress::start(workspace);
     let bench = if options.kind {
@@ -170,21 +168,9 @@ pub(super) fn stage(workspace: &Workspace, step: &Step) -> Result<()> {
     bench.arg("--page").arg(dir.join("no-page.md")).logged(step.log())
 }
 
-fn check_peer_names(peers: &[String], local: bool) -> Result<()> {
-    let all = ["etcd", "nats", "rabbitmq", "kafka"];
-    let (known, place) = if local { (&all[..], "--local") } else { (&all[..2], "--kind") };
-    match peers.iter().find(|peer| !known.contains(&peer.as_str())) {
-        Some(unknown) => {
-            bail!("no peer is called `{unknown}`; with {place} there is: {}", known.join(", "))
-        }
-        None => Ok(()),
-    }
-}
-
 /// Compiles the binaries, and returns the command that runs a benchmark without Kubernetes.
 fn on_loopback(workspace: &Workspace, progress: &Progress, options: &Options) -> Result<Run> {
     let purpose = match options {
-        _ if options.has_messaging_peer() => Purpose::CompareMessaging,
         _ if options.scale_out => Purpose::Frameworks,
         _ if options.interfaces => Purpose::Clients,
         _ if options.embedded || options.scaling || options.standby => Purpose::Build,
@@ -317,18 +303,6 @@ fn with_peers(
         let nats = progress.step("NATS server", |step| gotools::ensure_nats(workspace, step))?;
         bench = bench.arg("--nats").arg(nats);
     }
-    if options.has_peer("rabbitmq") {
-        let server = progress.step("RabbitMQ", |step| peers::ensure_rabbitmq(workspace, step))?;
-        bench = bench.arg("--rabbitmq").arg(server);
-    }
-    if options.has_peer("kafka") {
-        let jars = progress.step("Kafka", |step| peers::ensure_kafka(workspace, step))?;
-        bench = bench.arg("--kafka").arg(jars);
-    }
-    if options.has_messaging_peer() {
-        let load = progress.step("load", |step| peers::ensure_load_generator(workspace, step))?;
-        bench = bench.arg("--load").arg(load);
-    }
     Ok(bench)
 }
 
@@ -440,10 +414,6 @@ impl Options {
         self.peers.iter().any(|peer| peer == name)
     }
 
-    fn has_messaging_peer(&self) -> bool {
-        self.has_peer("rabbitmq") || self.has_peer("kafka")
-    }
-
     /// Returns the path of the benchmark runner. On loopback, the runner starts the binaries that
     /// are in its own directory.
     fn runner(&self, workspace: &Workspace) -> PathBuf {
@@ -473,26 +443,5 @@ impl Options {
             Some(only) => program.args(["--only", only]),
             None => program,
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn unknown_peer_is_rejected_with_the_available_names() {
-        let check = |peer: &str, local| {
-            check_peer_names(&["etcd".to_owned(), peer.to_owned()], local)
-                .map_err(|error| error.to_string())
-        };
-        assert_eq!(check("nats", false), Ok(()));
-        assert_eq!(check("nats", true), Ok(()));
-        let refused = "no peer is called `foo`; with --local there is: etcd, nats, rabbitmq, kafka";
-        assert_eq!(check("foo", true), Err(refused.into()));
-        assert_eq!(
-            check("kafka", false),
-            Err("no peer is called `kafka`; with --kind there is: etcd, nats".into())
-        );
     }
 }

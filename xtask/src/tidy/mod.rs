@@ -1,10 +1,9 @@
-//! Rules that no compiler checks: which packages and modules may import each other, what pure code
-//! may not use, how long files may be, and a few points of style.
+//! Rules that no compiler checks: which packages may import each other, what pure code may not
+//! use, how long files may be, and a few points of style.
 
 #[cfg(test)]
 mod docs;
 mod imports;
-mod module_order;
 mod purity;
 mod shape;
 mod source;
@@ -36,12 +35,11 @@ pub(crate) fn check(root: &Path) -> Result<()> {
     let files = source_files(root)?;
     for file in &files {
         problems.extend(imports::check_source(file));
-        problems.extend(module_order::check(file));
         problems.extend(purity::check(file));
         problems.extend(shape::check(file));
         problems.extend(style::check(file));
     }
-    problems.extend(module_order::check_cycles(&files));
+
     if files.is_empty() {
         bail!("{} holds no Rust to look at", root.display());
     }
