@@ -251,3 +251,33 @@ for (const [noun, create, canExpire] of [
     await loses(page, "Deleted the");
   });
 }
+
+test("a queue with a binary name is deleted by typing that name as it is shown", async (t) => {
+  await redis.call("Q.PUSH", Buffer.from("odd\n\xff ", "latin1"), "job");
+  const page = await open(t, "queues?filter=odd");
+  await follow(page, /^odd/);
+  await press(page, "Delete");
+  await submit(page, { "Type the name": "odd \\xff" }, "Delete queue");
+  await sees(page, "Deleted the queue");
+  assert.deepEqual(await redis.keys("odd*"), []);
+});
+
+test("a dialog outlasts its key's type, and cannot be cancelled once it is sent", async (t) => {
+  await redis.set("shifty", "old");
+  const page = await open(t, "key?name=shifty");
+  await press(page, "Edit value");
+  await page.getByLabel("Value", { exact: true }).fill("typed");
+  await redis.multi().del("shifty").xadd("shifty", "*", "field", "value").exec();
+  await sees(page, "stream in database 0");
+
+  const id = await cluster.kill(0, "SIGSTOP");
+  try {
+    await submit(page, {}, "Save");
+    await page.getByRole("button", { name: "Cancel", disabled: true }).waitFor();
+    await page.keyboard.press("Escape");
+  } finally {
+    process.kill(id, "SIGCONT");
+  }
+  await page.getByRole("dialog").getByText(CONFLICT).waitFor();
+  assert.equal(await page.getByLabel("Value", { exact: true }).inputValue(), "typed");
+});

@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
 import { assertAccessible, column, follow, launch, loses, openTab, press, sees, submit } from "./browser.js";
-import { Cluster, times, until } from "./cluster.js";
+import { addDead, Cluster, times, until } from "./cluster.js";
 
 let browser;
 
@@ -185,4 +185,27 @@ test("a logout that fails says so, and can be repeated", async (t) => {
 
   await press(page, "Log out");
   await page.getByText("default on node-0").waitFor();
+});
+
+test("a redrive that was shown as stopped does not resume with its node", async (t) => {
+  const cluster = await Cluster.start();
+  t.after(() => cluster.stop());
+  await addDead(cluster.redis, "mails", "timeout", times(200, String));
+  const page = await openTab(t, browser, `${cluster.url(0)}#/queue?name=mails&state=dead`);
+  const data = { name: "mails", rate: 2, limit: 200 };
+  await page.request.post(`${cluster.url(1)}api/redrive/start`, { data });
+  await sees(page, "of 200, at 2 a second");
+
+  const id = await cluster.kill(1, "SIGSTOP");
+  try {
+    await sees(page, "Stopped early");
+  } finally {
+    process.kill(id, "SIGCONT");
+  }
+
+  // The job's last act is to update its record.
+  const job = async () => (await page.request.post(`${cluster.url()}api/redrive`, { data })).json();
+  const resumedAt = Date.now() - 1_000;
+  await until(async () => (await job()).updatedMs > resumedAt, "the job has run again");
+  assert.equal((await job()).state, "failed");
 });

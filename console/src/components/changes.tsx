@@ -7,12 +7,12 @@ import { type ComponentChildren, createContext, type JSX } from "preact";
 import { useContext, useEffect, useId, useRef, useState } from "preact/hooks";
 import { type Target, write } from "../api";
 import { reloadAll } from "../data";
-import { sentence } from "../format";
+import { sentence, timeOfDay } from "../format";
 import { go, href, Route } from "../route";
 import { Field, type Values, withValues } from "./forms";
 import { Button, type ButtonKind } from "./layout";
 import { Notice, type NoticeKind } from "./notices";
-import { Name } from "./text";
+import { asShown, Name } from "./text";
 
 /** An action can end with a message for the user. */
 // biome-ignore lint/suspicious/noConfusingVoidType: most actions return nothing
@@ -32,7 +32,7 @@ type DialogProps = {
 
 type Changes = {
   dialog?: DialogProps;
-  announcement?: { kind: NoticeKind; message: ComponentChildren; view: string };
+  announcement?: { kind: NoticeKind; message: ComponentChildren; view: string; timeMs: number };
   open: (dialog?: DialogProps) => void;
   announce: (kind: NoticeKind, message: ComponentChildren) => void;
 };
@@ -53,7 +53,9 @@ export function ChangesProvider({ view, children }: { view: string; children: Co
 
   // An action may have just led to another view.
   const announce = (kind: NoticeKind, message: ComponentChildren) =>
-    setAnnouncement(message ? { kind, message, view: new Route(location.hash).view } : undefined);
+    setAnnouncement(
+      message ? { kind, message, view: new Route(location.hash).view, timeMs: Date.now() } : undefined,
+    );
   return <Context.Provider value={{ dialog, announcement, open, announce }}>{children}</Context.Provider>;
 }
 
@@ -61,7 +63,11 @@ export function DialogAndOutcome() {
   const { dialog, announcement } = useContext(Context);
   return (
     <>
-      {announcement && <Notice kind={announcement.kind}>{announcement.message}</Notice>}
+      {announcement && (
+        <Notice kind={announcement.kind}>
+          At {timeOfDay(announcement.timeMs)}: {announcement.message}
+        </Notice>
+      )}
       {dialog && <Dialog {...dialog} />}
     </>
   );
@@ -120,12 +126,20 @@ export function DestroyButton(props: Omit<DialogButtonProps, "action"> & { noun:
   return <DialogButton {...props} action={`${props.label} ${props.noun}`} isDestructive />;
 }
 
+/** Builds a request that destroys `target`. The user may have typed its name as it is shown. */
+export function confirmed(target: Target, { confirmation = "" }: Values): object {
+  return {
+    ...target,
+    confirmation: asShown(confirmation) === asShown(target.name) ? target.name : confirmation,
+  };
+}
+
 type DeleteProps = { target: Target; noun: string; page: "queue" | "topic"; contents: string };
 
 /** A button that deletes a queue, topic or stream once the user has typed its name. */
 export function DeleteButton({ target, noun, page, contents }: DeleteProps) {
-  const remove = async ({ confirmation }: Values) => {
-    await write(`${page}/delete`, { ...target, confirmation });
+  const remove = async (values: Values) => {
+    await write(`${page}/delete`, confirmed(target, values));
     go(href(`${page}s`));
     return <Name text={`Deleted the ${noun} ${target.name}.`} />;
   };
@@ -140,22 +154,30 @@ export function DeleteButton({ target, noun, page, contents }: DeleteProps) {
 }
 
 function Dialog(props: DialogProps) {
-  const { open } = useContext(Context);
+  const { open, announce } = useContext(Context);
   const dialog = useRef<HTMLDialogElement>(null);
   const titleId = useId();
   const [error, setError] = useState("");
   useEffect(() => dialog.current?.showModal(), []);
 
   const close = () => dialog.current?.close();
+  // A browser closes a dialog at a repeated Escape, whatever the page says.
+  const fail = (message: string) =>
+    dialog.current?.open ? setError(message) : announce("bad", <Name text={message} />);
   const submit = useAction(async (values: Values) => {
     const fields = dialog.current?.querySelectorAll<HTMLInputElement>("[name]") ?? [];
     const isUntouched = [...fields].every((field) => field.value === field.defaultValue);
     const outcome = props.isEdit && isUntouched ? undefined : await props.onSubmit(values);
     close();
     return outcome;
-  }, setError);
+  }, fail);
   return (
-    <dialog ref={dialog} aria-labelledby={titleId} onClose={() => open(undefined)}>
+    <dialog
+      ref={dialog}
+      aria-labelledby={titleId}
+      onCancel={(event) => submit.isBusy && event.preventDefault()}
+      onClose={() => open(undefined)}
+    >
       <form onSubmit={withValues(submit.run)}>
         <h2 id={titleId}>{props.title}</h2>
         {props.children}
@@ -165,7 +187,8 @@ function Dialog(props: DialogProps) {
           </Notice>
         )}
         <div class="row end">
-          <Button label="Cancel" onClick={close} />
+          {submit.isBusy && <span class="muted">Sent. Waiting for the node…</span>}
+          <Button label="Cancel" isBusy={submit.isBusy} onClick={close} />
           <Button
             label={props.action}
             kind={props.isDestructive ? "danger" : "primary"}

@@ -57,7 +57,8 @@ export type ButtonKind = "link" | "primary" | "danger";
 /** A button. Without `onClick`, it submits its form. */
 export function Button(props: { label: string; kind?: ButtonKind; isBusy?: boolean; onClick?: () => void }) {
   // The second half of a double click is ignored, because it may hit what the first half revealed.
-  const click = (event: MouseEvent) => (event.detail > 1 ? event.preventDefault() : props.onClick?.());
+  const click = (event: MouseEvent) =>
+    event.detail > 1 || props.isBusy ? event.preventDefault() : props.onClick?.();
   return (
     <button
       type={props.onClick ? "button" : "submit"}
@@ -88,6 +89,9 @@ export function TargetLink({ target, href }: { target: Target; href: string }) {
 
 /** Leads to another page, which takes this one's place in the browser's history. */
 export function Redirect({ to }: { to: string }) {
-  useEffect(() => location.replace(to), [to]);
+  useEffect(() => {
+    // Leaving would close a dialog, with whatever the user has typed.
+    if (!document.querySelector("dialog[open]")) location.replace(to);
+  });
   return null;
 }

@@ -10,6 +10,12 @@ export function Name({ text }: { text: string }) {
   return <bdi>{text === "" ? <i>(empty)</i> : parts}</bdi>;
 }
 
+/** Returns a name as a reader sees it on the page. */
+export function asShown(text: string): string {
+  const parts = text.split(INVISIBLE).map((part, at) => (at % 2 ? escaped(part) : part));
+  return parts.join("").replace(/\s+/g, " ").trim();
+}
+
 function escaped(character: string): string {
   const code = character.charCodeAt(0);
   const hex = (number: number) => number.toString(16).padStart(2, "0");

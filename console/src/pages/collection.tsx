@@ -43,7 +43,7 @@ export function Elements({ route, ...props }: Props & { route: Route }) {
         label="Elements"
         route={route}
         from={page}
-        id={({ name }) => name.value.digest ?? name.value.text}
+        id={({ name, content }) => name.value.digest ?? `${name.value.text} ${content?.value.digest}`}
         empty={`No such ${noun}s.`}
         columns={[
           [titles[0], (row) => <Value {...row.name} />, scan ? "wide" : undefined],

@@ -57,7 +57,10 @@ export function JobPage({ route }: { route: Route }) {
             isDestructive
             onSubmit={cancel}
           >
-            <p>The job is removed permanently. If a worker is running it, that worker loses its lease.</p>
+            <p>
+              The job is removed permanently, along with any other message that has this ID. If a worker is
+              running it, that worker loses its lease.
+            </p>
           </DialogButton>
         )}
       </Heading>

@@ -3,7 +3,7 @@
 import type { Page } from "../api";
 import { DialogButton } from "../components/changes";
 import { Field, type Values, withValues } from "../components/forms";
-import { Badge, Heading } from "../components/layout";
+import { Badge, Button, Heading } from "../components/layout";
 import { Loaded, Notice } from "../components/notices";
 import { PagedTable } from "../components/table";
 import { Name } from "../components/text";
@@ -21,7 +21,7 @@ export function KeysPage({ route }: { route: Route }) {
   const prefix = route.get("prefix") ?? "";
   const delimiter = route.get("delimiter") ?? ":";
   const page = useData<Page<Row>>("keys", { database, prefix, delimiter, from: route.get("from") }, 5_000);
-  const usage = useData<Usage>("keys/usage", { database, prefix, delimiter }, 60_000);
+  const usage = useData<Usage>("keys/usage", { database, prefix, delimiter }, 15_000);
   const atLeast = usage.reply?.isComplete ? "" : "≥ ";
   const sizes = new Map(usage.reply?.folders.map((folder) => [folder.name, folder]));
   const folderSize = (row: Row, format: (size: Size) => string) => {
@@ -44,6 +44,7 @@ export function KeysPage({ route }: { route: Route }) {
   return (
     <>
       <Heading title="Keys">
+        <Button label="Refresh" onClick={reloadAll} />
         <DialogButton
           label="Open or create a key"
           title="Open or create a key"

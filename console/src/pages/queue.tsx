@@ -10,9 +10,9 @@ import {
   type Target,
   write,
 } from "../api";
-import { ActionButton, DeleteButton, DestroyButton } from "../components/changes";
+import { ActionButton, confirmed, DeleteButton, DestroyButton } from "../components/changes";
 import { Field, type Values } from "../components/forms";
-import { Facts, Heading, Redirect, type Tab, Tabs } from "../components/layout";
+import { Badge, Facts, Heading, Redirect, type Tab, Tabs } from "../components/layout";
 import { Loaded, Notice } from "../components/notices";
 import { PagedTable } from "../components/table";
 import { Name } from "../components/text";
@@ -70,8 +70,8 @@ function QueueActions({ target, queue }: { target: Target; queue: Queue }) {
   const toggle = async () => {
     await write("queue/pause", { ...target, paused: !queue.isPaused });
   };
-  const purge = async ({ confirmation }: Values) => {
-    const { removed } = await write<{ removed: number }>("queue/purge", { ...target, confirmation });
+  const purge = async (values: Values) => {
+    const { removed } = await write<{ removed: number }>("queue/purge", confirmed(target, values));
     return `Removed ${counted(removed, "message")}.`;
   };
   return (
@@ -117,9 +117,9 @@ function Content({ route, queue, isOld }: { route: Route; queue: Queue; isOld: b
           This queue is paused. Producers can push, but workers receive no messages.
         </Notice>
       )}
-      {!queue.isPaused && !isOld && <Workers counts={counts} />}
       <div class="row spread">
         <Tabs label="States" tabs={tabs} />
+        {!queue.isPaused && !isOld && <Workers counts={counts} />}
         {(queue.mayFind || queue.mayCancel) && <JobSearch target={target} />}
       </div>
       {state === "dead" && <DeadMessages route={route} dead={counts.dead} mayRedrive={queue.mayRedrive} />}
@@ -157,7 +157,7 @@ function Workers({ counts }: { counts: Counts }) {
   const isActive = counts.ready === 0 || counts.leased > 0 || counts.ready < last.current.ready;
   last.current = { ready: counts.ready, activeAt: isActive ? performance.now() : last.current.activeAt };
   if (performance.now() - last.current.activeAt < IDLE_MS) return null;
-  return <Notice kind="warning">Messages are waiting, and no worker seems to take them.</Notice>;
+  return <Badge kind="warning">Ready, but no worker seems to take them</Badge>;
 }
 
 function Messages({ route, state }: { route: Route; state: MessageState }) {

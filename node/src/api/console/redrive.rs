@@ -160,12 +160,12 @@ impl Runner {
         let RedriveJob { id, done, .. } = self.job;
         let end = |job: Option<RedriveJob>| {
             let job = job.filter(|job| job.id == id)?;
-            let state = match job.state {
-                State::Cancelled => State::Cancelled,
-                _ if error.is_some() => State::Failed,
-                _ => State::Finished,
+            let (state, error) = match job.state {
+                State::Running if error.is_some() => (State::Failed, error.clone()),
+                State::Running => (State::Finished, None),
+                ended => (ended, job.error),
             };
-            Some(RedriveJob { state, error: error.clone(), ..self.job.clone() })
+            Some(RedriveJob { state, error, ..self.job.clone() })
         };
         if let Err(error) = self.record.update(end).await {
             info!(error = error.reason(), done, "cannot record the end of a redrive");
@@ -204,8 +204,9 @@ impl Runner {
     /// Records the job's progress and, unless the job was cancelled, redrives some messages.
     /// Returns the cursor to continue from.
     async fn step(&mut self, key: &Bytes, from: Cursor) -> ReadResult<Option<Cursor>> {
+        // A job that has been silent for too long was shown as stopped, and must stay so.
         let progress = |stored: Option<RedriveJob>| {
-            stored.filter(|job| job.id == self.job.id && job.state != State::Cancelled)?;
+            stored.filter(|job| job.id == self.job.id && job.state == State::Running)?;
             Some(self.job.clone())
         };
         if self.record.update(progress).await?.is_none() {
