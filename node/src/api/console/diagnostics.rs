@@ -173,7 +173,11 @@ pub(super) async fn clients(call: &Call, request: ClientsRequest) -> ApiResult {
     Ok(json!({
         "rows": rows.collect::<Vec<_>>(),
         "total": total,
-        "counts": { "name": counts_by("name"), "user": counts_by("user"), "host": counts_by("host") },
+        "counts": {
+            "name": counts_by("name"),
+            "user": counts_by("user"),
+            "host": counts_by("host"),
+        },
         "gaps": gaps,
     }))
 }

@@ -39,7 +39,7 @@ pub(super) fn find(library: &str, server: Kind, phase: Phase, check: Check) -> O
     }
 }
 
-/// Returns whether even a new client fails. Redis lists a dead primary in `CLUSTER SHARDS` beside
+/// Returns whether even a new client fails. Redis lists a dead primary in `CLUSTER SHARDS` with
 /// its successor, and go-redis then sends the commands for all primaries to it.
 pub(super) fn affects_new_clients(library: &str, server: Kind, phase: Phase) -> bool {
     (library, server, phase) == ("go-redis", Kind::Redis, DeadLeader)
