@@ -2,8 +2,9 @@
 
 import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
 import { assertAccessible, column, follow, launch, loses, openTab, press, sees, submit } from "./browser.js";
-import { addDead, Cluster, times, until } from "./cluster.js";
+import { addDead, Cluster, lengths, times, until } from "./cluster.js";
 
 let browser;
 
@@ -203,9 +204,10 @@ test("a redrive that was shown as stopped does not resume with its node", async 
     process.kill(id, "SIGCONT");
   }
 
-  // The job's last act is to update its record.
-  const job = async () => (await page.request.post(`${cluster.url()}api/redrive`, { data })).json();
-  const resumedAt = Date.now() - 1_000;
-  await until(async () => (await job()).updatedMs > resumedAt, "the job has run again");
-  assert.equal((await job()).state, "failed");
+  // A job that resumed would take six steps in this time. One step may have been under way.
+  await until(() => cluster.connect(1).call("Q.LEN", "mails"), "the node is back");
+  const [before] = await lengths(cluster.redis, "mails");
+  await sleep(3_000);
+  assert.ok((await lengths(cluster.redis, "mails"))[0] <= before + 1);
+  await sees(page, "Stopped early");
 });

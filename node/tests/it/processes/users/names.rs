@@ -28,8 +28,8 @@ async fn console(cluster: &Cluster, name: &str, body: &Value) -> Value {
     );
     let response = cluster.send_http(0, request).await;
     assert!(response.starts_with("HTTP/1.1 200") && !response.contains("salary"), "{response}");
-    serde_json::from_str(&response[response.find('{').unwrap()..=response.rfind('}').unwrap()])
-        .unwrap()
+    let (_, body) = response.split_once("\r\n\r\n").expect("a body");
+    serde_json::from_str(body).unwrap()
 }
 
 async fn next(wire: &mut Wire) -> String {
@@ -107,7 +107,8 @@ async fn console_shows_slow_requests_and_rejections_without_forbidden_keys() {
     expect(&mut admin, "GET salary => -NOPERM").await;
     let slow = console(&cluster, "slowlog", &json!({})).await.to_string();
     assert!(slow.contains(r#"["GET","a1"]"#) && slow.contains(r#"["GET","(redacted)"]"#), "{slow}");
-    assert_eq!(console(&cluster, "users", &json!({})).await["refusals"], json!([]));
+    assert_eq!(console(&cluster, "refusals", &json!({})).await, json!([]));
+    console(&cluster, "hotkeys", &json!({})).await;
 }
 
 #[tokio::test]
