@@ -1,5 +1,5 @@
 //! Implements the Redis commands as a command table with one handler function per command
-//! (docs/internals/execution.md).
+//! (docs/internals/command-design.md).
 //!
 //! A handler parses its [arguments](Args), operates on a [`Tx`], and returns a reply. It knows
 //! nothing about nodes or Raft groups, and behaves the same on its own, inside `MULTI` and inside a
