@@ -210,7 +210,7 @@ impl LoadedCluster {
             VOLUME_DELETION_TIMEOUT,
             async || {
                 let pods = self.cluster.pods().await?.len();
-                let volumes = self.count::<PersistentVolumeClaim>().await?;
+                let volumes = self.count::<PersistentVolumeClaim>("data-").await?;
                 let is_expected = (pods, volumes) == (nodes as usize, nodes as usize);
                 Ok(Poll::when(is_expected, format!("{pods} pods and {volumes} volumes")))
             },
@@ -233,14 +233,15 @@ impl LoadedCluster {
 
         let has_own_certificate =
             self.cluster.get().await?.data["spec"]["tls"]["secretName"].is_string();
-        let secrets = self.count::<Secret>().await? - usize::from(has_own_certificate);
+        let secrets = self.count::<Secret>("").await? - usize::from(has_own_certificate);
         // The expected Secrets hold the passwords, the internal state, the CAs, the metrics user
         // and the load's user.
         ensure!(secrets <= 5, "there are {secrets} Secrets, not 5");
         Ok(())
     }
 
-    async fn count<K>(&self) -> Result<usize>
+    /// Counts the objects in the namespace whose names begin with `prefix`.
+    async fn count<K>(&self, prefix: &str) -> Result<usize>
     where
         K: kube::Resource<DynamicType = (), Scope = NamespaceResourceScope>
             + Clone
@@ -248,7 +249,9 @@ impl LoadedCluster {
             + Debug,
     {
         let api = self.cluster.namespace.api::<K>();
-        Ok(api.list_metadata(&ListParams::default()).await?.items.len())
+        let objects = api.list_metadata(&ListParams::default()).await?.items;
+        let names = objects.into_iter().filter_map(|object| object.metadata.name);
+        Ok(names.filter(|name| name.starts_with(prefix)).count())
     }
 }
 
