@@ -6,7 +6,7 @@
 #![no_main]
 
 use bytes::Bytes;
-use flin_commands::{Call, Command, Tx};
+use flin_commands::{Call, Command, Standalone, Tx};
 use flin_data::database::Database;
 use flin_data::partitioner::Partitioner;
 use flin_data::transaction::OptimisticTxn;
@@ -17,7 +17,7 @@ use libfuzzer_sys::fuzz_target;
 #[path = "../../../crates/commands/tests/it/rows.rs"]
 mod rows;
 
-use rows::{Empty, NOW, PARTITIONS, Standalone};
+use rows::{Empty, NOW, PARTITIONS};
 
 /// The requests, without their key. `PATH` and `VALUE` stand for the lines of the input.
 const REQUESTS: [&str; 17] = [
@@ -44,7 +44,7 @@ fuzz_target!(|data: &[u8]| {
     let mut lines = data.splitn(3, |byte| *byte == b'\n').map(Bytes::copy_from_slice);
     let [document, path, value] = [(); 3].map(|()| lines.next().unwrap_or_default());
 
-    let environment = Standalone::default();
+    let environment = Standalone::new(NOW);
     let mut database = OptimisticTxn::new(Partitioner::new(PARTITIONS), NOW)
         .with_feature_level(FeatureLevel::NEWEST);
     let mut transaction = database.transaction(&Empty);
