@@ -59,14 +59,6 @@ impl Executor {
     /// is exact unless it lies well after `now`.
     fn find_first_expiry(&self, led: LedPartition<'_>, now: Timestamp) -> Result<Timestamp> {
         let (partition, state) = led;
-
-        // Keys that expire in the same millisecond are being removed, and a scan would step over
-        // the tombstones of all that are gone. The last removal advances `due_from`.
-        let known = self.worker.partitions.of(partition).key_counts().first_expiry;
-        if known == state.due_from && Timestamp(0) < known && known <= now {
-            return Ok(known);
-        }
-
         let horizon = Timestamp(now.0.saturating_add(LOOKAHEAD_MS));
         let found = first_expiry(&*self.engine, partition, state.due_from, horizon)?;
 
