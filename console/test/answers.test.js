@@ -2,22 +2,12 @@
 
 import assert from "node:assert/strict";
 import { createHash } from "node:crypto";
-import { after, before, test } from "node:test";
-import { assertAccessible, column, follow, hasColumn, launch, openTab, press, sees } from "./browser.js";
-import { Cluster, times, until } from "./cluster.js";
+import { test } from "node:test";
+import { assertAccessible, column, follow, hasColumn, press, sees } from "./browser.js";
+import { times, until } from "./cluster.js";
+import { setUp } from "./setup.js";
 
-let cluster;
-let browser;
-let redis;
-
-before(async () => {
-  [cluster, browser] = await Promise.all([Cluster.start({ nodes: 1, partitions: 4 }), launch()]);
-  redis = cluster.redis;
-});
-
-after(() => Promise.all([browser?.close(), cluster?.stop()]));
-
-const open = (t, hash, options) => openTab(t, browser, `${cluster.url()}#/${hash}`, options);
+const { cluster, redis, open } = await setUp();
 const focused = (page) =>
   page.evaluate(() => document.activeElement.name || document.activeElement.textContent);
 

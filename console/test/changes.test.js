@@ -2,24 +2,14 @@
 
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
-import { after, before, test } from "node:test";
-import { follow, hasColumn, launch, loses, openTab, press, pressInRow, sees, submit } from "./browser.js";
-import { addDead, Cluster, lengths, times, until } from "./cluster.js";
+import { test } from "node:test";
+import { follow, hasColumn, loses, press, pressInRow, sees, submit } from "./browser.js";
+import { addDead, lengths, times, until } from "./cluster.js";
+import { setUp } from "./setup.js";
 
 const CONFLICT = "Somebody has changed the value meanwhile";
 
-let cluster;
-let browser;
-let redis;
-
-before(async () => {
-  [cluster, browser] = await Promise.all([Cluster.start({ nodes: 1, partitions: 4 }), launch()]);
-  redis = cluster.redis;
-});
-
-after(() => Promise.all([browser?.close(), cluster?.stop()]));
-
-const open = (t, hash) => openTab(t, browser, `${cluster.url()}#/${hash}`);
+const { cluster, redis, open } = await setUp();
 
 test("a hash field shows its expiry, and keeps it through an edit", async (t) => {
   await redis.hset("cart", "coupon", "old");
@@ -172,16 +162,17 @@ test("a shard leads to its queue, and cannot be changed alone", async (t) => {
   }
 });
 
-test("a chosen reason means exactly that reason, even if it has several lines", async (t) => {
-  const traceback = `Traceback:\r\n${"  at some line\n".repeat(30)}timeout`;
+test("a chosen reason means exactly that reason, even if it is long and has several lines", async (t) => {
+  const traceback = (error) => `Traceback:\r\n${"  at some line\n".repeat(30)}${error}`;
   await addDead(redis, "sends", "smtp timeout", times(59, String));
   await addDead(redis, "sends", "timeout", times(5, String));
-  await addDead(redis, "sends", traceback, times(2, String));
+  await addDead(redis, "sends", traceback("timeout"), times(2, String));
+  await addDead(redis, "sends", traceback("no such user"), ["kept"]);
   const page = await open(t, "queue?name=sends&state=dead");
 
   for (const [link, number] of [
     ["timeout 5", 5],
-    [/^Traceback/, 2],
+    [/^Traceback.*timeout #/, 2],
   ]) {
     await follow(page, link);
     await press(page, `Run ${number} messages again`);
@@ -190,10 +181,7 @@ test("a chosen reason means exactly that reason, even if it has several lines", 
     await follow(page, "All reasons");
   }
   const reasons = (await redis.call("Q.DEAD", "sends", "COUNT", 100)).map(([, reason]) => reason);
-  assert.deepEqual(
-    reasons,
-    times(59, () => "smtp timeout"),
-  );
+  assert.deepEqual(reasons, [...times(59, () => "smtp timeout"), traceback("no such user")]);
 });
 
 test("a redrive does what its dialog says with messages whose time to live is over", async (t) => {

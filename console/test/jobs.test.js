@@ -1,25 +1,15 @@
 // Pausing a queue, showing its schedule, and finding and cancelling jobs by their IDs.
 
 import assert from "node:assert/strict";
-import { after, before, test } from "node:test";
+import { test } from "node:test";
 import { Queue, Worker } from "bullmq";
-import { assertAccessible, column, follow, launch, openTab, press, sees, submit } from "./browser.js";
-import { Cluster, lengths, times, until } from "./cluster.js";
+import { assertAccessible, column, follow, press, sees, submit } from "./browser.js";
+import { lengths, times, until } from "./cluster.js";
+import { setUp } from "./setup.js";
 
 const MARKUP = "<img/src=x/onerror=alert(1)>";
 
-let cluster;
-let browser;
-let redis;
-
-before(async () => {
-  [cluster, browser] = await Promise.all([Cluster.start({ nodes: 1, partitions: 4 }), launch()]);
-  redis = cluster.redis;
-});
-
-after(() => Promise.all([browser?.close(), cluster?.stop()]));
-
-const open = (t, hash, options) => openTab(t, browser, `${cluster.url()}#/${hash}`, options);
+const { cluster, redis, open } = await setUp({ nodes: 6, partitions: 24 });
 
 async function find(page, id) {
   await page.getByLabel("ID given by the producer").fill(id);
@@ -112,6 +102,21 @@ test("a job's page follows a cancellation, and does not cancel a newer job with 
   await submit(page, {}, "Remove job");
   await sees(page, "A newer job has this ID now");
   assert.deepEqual(await lengths(redis, "exports"), [1, 0, 0, 0]);
+});
+
+test("cancelling a job spares another message with its ID, and says so", async (t) => {
+  await redis.call("Q.ADD", "syncs", "ID", "ada", "PAYLOAD", "the running one");
+  const [[, receipt]] = await redis.call("Q.TAKE", "syncs", "VISIBLE", 3_600_000);
+  await redis.call("Q.ADD", "syncs", "ID", "ada", "REPLACE", "PAYLOAD", "the next one");
+  const page = await open(t, "job?name=syncs&id=ada");
+  await sees(page, "the next one");
+
+  await press(page, "Cancel job");
+  await submit(page, {}, "Remove job");
+  await sees(page, "has the same ID, and is still in the queue");
+  await sees(page, "the running one");
+  assert.deepEqual(await lengths(redis, "syncs"), [0, 1, 0, 0]);
+  assert.equal(await redis.call("Q.EXTEND", "syncs", 1_000, receipt), 1);
 });
 
 test("a list shows the producers' IDs, and a dead job runs again from its page", async (t) => {

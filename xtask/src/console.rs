@@ -98,7 +98,7 @@ fn with_cluster(
     cargo::build(workspace, step, &["flin"])?;
     let script = script(workspace, step, name)?.env("FLIN_NODE", servers.node(workspace));
     let script = script.env("FLIN", workspace.binary("flin"));
-    Ok(script.env("FIRST_PORT", servers.free_ports(3 * PORTS_PER_NODE)?.to_string()))
+    Ok(script.env("FIRST_PORT", servers.free_ports(6 * PORTS_PER_NODE)?.to_string()))
 }
 
 /// Installs the locked npm packages if necessary, and prepares a command that runs a script from

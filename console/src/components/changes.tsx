@@ -77,12 +77,23 @@ export function useOpenDialog(): (dialog: DialogProps) => void {
   return useContext(Context).open;
 }
 
+/** Leads to another page, which takes this one's place in the browser's history. */
+export function Redirect({ to }: { to: string }) {
+  const { dialog } = useContext(Context);
+  useEffect(() => {
+    // Leaving would close the dialog, with whatever the user has typed.
+    if (!dialog) location.replace(to);
+  }, [dialog, to]);
+  return null;
+}
+
 /** Runs an action once at a time, reports its outcome, and then reloads the page's data. */
 export function useAction<Argument = void>(
   action: (argument: Argument) => Outcome,
   onError: (message: string) => void,
 ) {
   const { announce } = useContext(Context);
+  // A second click can arrive before the state has been rendered.
   const isRunning = useRef(false);
   const [isBusy, setBusy] = useState(false);
   const release = () => {

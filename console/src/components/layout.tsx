@@ -86,12 +86,3 @@ export function TargetLink({ target, href }: { target: Target; href: string }) {
     </>
   );
 }
-
-/** Leads to another page, which takes this one's place in the browser's history. */
-export function Redirect({ to }: { to: string }) {
-  useEffect(() => {
-    // Leaving would close a dialog, with whatever the user has typed.
-    if (!document.querySelector("dialog[open]")) location.replace(to);
-  });
-  return null;
-}

@@ -1,6 +1,6 @@
 // The page for the message that has a producer's ID, and the form that leads to it.
 
-import { download, type Target, write } from "../api";
+import { download, read, type Target, write } from "../api";
 import { DialogButton } from "../components/changes";
 import { Field, withValues } from "../components/forms";
 import { Heading, TargetLink } from "../components/layout";
@@ -32,7 +32,9 @@ export function JobPage({ route }: { route: Route }) {
   const back = hrefOf("queue", target, { state: job.reply?.state });
   const cancel = async () => {
     await write("job/cancel", { ...request, id: job.reply?.id });
-    return <Outcome text="The job was cancelled." back={back} />;
+    const other = await read<Message>("job", request).catch(() => undefined);
+    const rest = other ? ` Message ${other.id} has the same ID, and is still in the queue.` : "";
+    return <Outcome text={`The job was cancelled.${rest}`} back={back} />;
   };
 
   // A user may be allowed to cancel a job without being allowed to see it.
@@ -58,8 +60,8 @@ export function JobPage({ route }: { route: Route }) {
             onSubmit={cancel}
           >
             <p>
-              The job is removed permanently, along with any other message that has this ID. If a worker is
-              running it, that worker loses its lease.
+              {job.reply ? `Message ${job.reply.id}` : "Every message with this ID"} is removed permanently.
+              If a worker is running it, that worker loses its lease.
             </p>
           </DialogButton>
         )}

@@ -2,9 +2,9 @@
 
 import type { Excerpt } from "../api";
 import { changeKey, downloadValue, type Key, readKey } from "../commands";
-import { ActionButton, DestroyButton, DialogButton, useOpenDialog } from "../components/changes";
+import { ActionButton, DestroyButton, DialogButton, Redirect, useOpenDialog } from "../components/changes";
 import { Field, type Values } from "../components/forms";
-import { Button, Heading, Redirect } from "../components/layout";
+import { Button, Heading } from "../components/layout";
 import { Loaded, Notice } from "../components/notices";
 import { decode, isEditable, Name } from "../components/text";
 import { Value } from "../components/value";

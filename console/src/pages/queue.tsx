@@ -10,9 +10,9 @@ import {
   type Target,
   write,
 } from "../api";
-import { ActionButton, confirmed, DeleteButton, DestroyButton } from "../components/changes";
+import { ActionButton, confirmed, DeleteButton, DestroyButton, Redirect } from "../components/changes";
 import { Field, type Values } from "../components/forms";
-import { Badge, Facts, Heading, Redirect, type Tab, Tabs } from "../components/layout";
+import { Badge, Facts, Heading, type Tab, Tabs } from "../components/layout";
 import { Loaded, Notice } from "../components/notices";
 import { PagedTable } from "../components/table";
 import { Name } from "../components/text";

@@ -4,7 +4,7 @@ import { write } from "../api";
 import { ActionButton, DialogButton } from "../components/changes";
 import { Field, Filter, type Values } from "../components/forms";
 import { Loaded, Notice } from "../components/notices";
-import { encode, Name } from "../components/text";
+import { Name } from "../components/text";
 import { useData } from "../data";
 import { count, counted, sentence } from "../format";
 import type { Route } from "../route";
@@ -65,7 +65,6 @@ function StartButton({ route, dead, reasons }: { route: Route; dead: number; rea
   if (matching === 0 && isCounted) return null;
 
   const messages = `${isCounted ? "" : "at least "}${counted(matching, "message")}`;
-  const wholeOrStart = mayBeCut(filter.reason) ? "begins with" : "is";
   const start = async ({ rate }: Values) => {
     await write("redrive/start", {
       ...route.target,
@@ -85,7 +84,7 @@ function StartButton({ route, dead, reasons }: { route: Route; dead: number; rea
         This makes {messages} ready again, the oldest first
         {isFiltered && (
           <>
-            : those whose reason {filter.isExact ? wholeOrStart : "contains"} “<Name text={filter.reason} />”
+            : those whose reason {filter.isExact ? "is" : "contains"} “<Name text={filter.reason} />”
           </>
         )}
         . Workers also receive those whose time to live is over. The job goes on when you leave this page.
@@ -103,11 +102,6 @@ function StartButton({ route, dead, reasons }: { route: Route; dead: number; rea
   );
 }
 
-/** The node only tells reasons apart by their first 256 bytes. */
-function mayBeCut(reason: string): boolean {
-  return encode(reason).size >= 256;
-}
-
 function ReasonLinks({ route, reasons }: { route: Route; reasons: Reasons }) {
   const filter = reasonFilter(route);
   // The links keep their places while the counts change.
@@ -117,7 +111,7 @@ function ReasonLinks({ route, reasons }: { route: Route; reasons: Reasons }) {
     <nav class="row reasons" aria-label="Most frequent reasons">
       {sorted.map(([reason, number]) => (
         <a key={reason} href={choose(reason)} aria-current={filter.isExact || undefined}>
-          <Name text={mayBeCut(reason) ? `${reason}…` : reason} /> <strong>{count(number)}</strong>
+          <Name text={reason} /> <strong>{count(number)}</strong>
         </a>
       ))}
       {(filter.isExact || filter.reason) && <a href={choose(null)}>All reasons</a>}

@@ -10,4 +10,5 @@ pub mod grpc;
 pub mod http;
 pub mod listener;
 pub mod pubsub;
+mod ranking;
 pub mod resp;

@@ -26,7 +26,7 @@ pub use crate::limits::{
 pub use crate::list::operation::{End, ListRead, ListWrite};
 pub use crate::members::operation::{MemberPart, MembersRead, MembersWrite};
 pub use crate::queue::cron::{Cron, InvalidCron};
-pub use crate::queue::inspection::{Inspection, MessagePosition, MessageState};
+pub use crate::queue::inspection::{Inspection, MessagePosition, MessageState, REASON_START_BYTES};
 pub use crate::queue::job::{Job, SCHEDULE_PAYLOAD_BYTES_MAX, ScheduleChange, Taker, Uniqueness};
 pub use crate::queue::operation::{
     MESSAGES_MAX, Message, PRIORITY_MAX, QueueRead, QueueWrite, Receipt,

@@ -224,7 +224,10 @@ impl Queue<'_> {
                 self.check_shard(key, to_shard, jobs.iter().filter_map(|job| job.shard(shards)))?;
                 self.add_all(jobs, ids)?
             }
-            QueueWrite::Cancel { job_id } => Reply::from_size(self.cancel(&job_id)?),
+            QueueWrite::Cancel { job_id } => Reply::from_size(self.cancel(&job_id, None)?),
+            QueueWrite::CancelOne { job_id, id } => {
+                Reply::from_size(self.cancel(&job_id, Some(id))?)
+            }
             QueueWrite::Lease { count, visible_ms, taker: None } => {
                 self.lease(count, visible_ms)?
             }

@@ -8,6 +8,10 @@ use bytes::Bytes;
 use crate::codec::wire;
 use crate::refusal::{Refusal, check_name};
 
+/// The number of leading bytes that a reason and its label always share. Pages and counts give a
+/// long reason as a *label*, which is its start, its end, and a hash that tells it from others.
+pub const REASON_START_BYTES: usize = 128;
+
 /// The state of a message. The discriminants are persisted.
 #[wire]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -48,8 +52,8 @@ pub struct MessagePosition {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Inspection {
     /// Returns an `Array` of the next page's position (an `Array` of two `Int`s, or `Nil`) and an
-    /// `Array` of descriptions. The descriptions omit headers and large payloads, and truncate the
-    /// reason and payload. A page can be empty even if more pages follow.
+    /// `Array` of descriptions. The descriptions omit headers and large payloads, truncate other
+    /// payloads, and label the reason. A page can be empty even if more pages follow.
     List {
         /// The state of the messages to list.
         state: MessageState,
@@ -64,8 +68,8 @@ pub enum Inspection {
     Message { id: u64 } = 2,
     /// Counts the oldest dead letters whose reason contains `containing`. Returns an `Array` of
     /// three items: whether all dead letters were examined (`Int`), the number of matches (`Int`),
-    /// and an `Array` of some of the matching reasons. Each reason is an `Array` of its truncated
-    /// text (`Bytes`) and its count (`Int`).
+    /// and an `Array` of some of the matching reasons. Each reason is an `Array` of its label
+    /// (`Bytes`) and its count (`Int`).
     Reasons { containing: Bytes } = 3,
     /// Returns an `Array` with the truncated deduplication id (`Bytes`) of each message, or `Nil`
     /// if it has none or the id was not found. Nodes below feature level 6 do not know this read.

@@ -82,6 +82,8 @@ pub enum QueueWrite {
     /// lease ends. Returns `Int`: the number of messages. If that exceeds [`MESSAGES_MAX`], more
     /// may be left.
     Cancel { job_id: Bytes } = 15,
+    /// Like [`QueueWrite::Cancel`], but leaves every message other than `id` alone.
+    CancelOne { job_id: Bytes, id: u64 } = 20,
     /// Leases up to `count` ready messages. Returns a possibly empty `Array` of messages in the
     /// same format as [`QueueRead::Peek`].
     Lease {
@@ -263,6 +265,7 @@ impl QueueWrite {
             | QueueWrite::Postpone { .. }
             | QueueWrite::Reject { .. }
             | QueueWrite::Configure { .. } => FeatureLevel::FIFTH,
+            QueueWrite::CancelOne { .. } => FeatureLevel::SIXTH,
             _ => FeatureLevel::FIRST,
         }
     }
@@ -282,7 +285,9 @@ impl QueueWrite {
                 messages.iter().try_for_each(Message::check)
             }
             QueueWrite::Add { jobs, .. } => Job::check_all(jobs),
-            QueueWrite::Cancel { job_id } => check_key(job_id),
+            QueueWrite::Cancel { job_id } | QueueWrite::CancelOne { job_id, .. } => {
+                check_key(job_id)
+            }
             QueueWrite::Lease { visible_ms: Some(0), taker: Some(_), .. } => {
                 Err(Refusal::QueueSettingOutOfRange)
             }

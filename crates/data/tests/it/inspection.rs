@@ -180,6 +180,38 @@ fn dead_letters_are_counted_and_listed_by_reason_without_their_large_payloads() 
 }
 
 #[test]
+fn long_reasons_that_differ_anywhere_have_different_labels() {
+    let mut partition = Partition::default();
+    let key = Bytes::from_static(b"jobs");
+    let settings = vec![(QueueSetting::MaxDeliveries, 1)];
+    write_queue(&mut partition, &key, QueueWrite::Configure { settings, schedule: None });
+
+    let trace = "€".repeat(200);
+    for middle in ["a", "b", "a"] {
+        push(&mut partition, &key, vec!["job".into()]);
+        let lease = QueueWrite::Lease { count: 1, visible_ms: None, taker: None };
+        let leased = items(&items(&write_queue(&mut partition, &key, lease))[0]);
+        let Reply::Bytes(receipt) = &leased[1] else { panic!("{leased:?}") };
+        let receipts = vec![str::from_utf8(receipt).unwrap().parse().unwrap()];
+        let reason = format!("{trace}{middle}{trace}KeyError").into();
+        write_queue(&mut partition, &key, QueueWrite::Return { receipts, delay_ms: 0, reason });
+    }
+
+    let reasons = QueueRead::Inspect(Inspection::Reasons { containing: Bytes::new() });
+    let reply = read(&mut partition, 1, Read::Queue { key, read: reasons });
+    let mut counts = Vec::new();
+    for row in items(&reply[2]) {
+        let [Reply::Bytes(label), Reply::Int(count)] = &items(&row)[..] else { panic!("{row:?}") };
+        let label = str::from_utf8(label).unwrap();
+        assert!(label.len() <= 256 && label.starts_with(&trace[..129]), "{label}");
+        assert!(label.contains("€KeyError #"), "{label}");
+        counts.push(*count);
+    }
+    counts.sort_unstable();
+    assert_eq!(counts, [1, 2]);
+}
+
+#[test]
 fn lag_includes_the_time_of_the_first_unread_entry() {
     let mut partition = Partition::default();
     let key = Bytes::from_static(b"events");

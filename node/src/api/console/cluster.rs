@@ -1,7 +1,7 @@
 //! API calls about the whole cluster. Except for the backlog, they are served from this node's
 //! local knowledge, so they work even without a quorum.
 
-use flin_proto::admin::{Backlog, Cluster};
+use flin_proto::admin::Cluster;
 use flin_proto::health::Problem;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -61,7 +61,8 @@ pub(super) async fn partitions(call: &Call) -> ApiResult {
 pub(super) async fn queue_backlog(call: &Call) -> ApiResult {
     call.check_any(COUNT_COMMANDS)?;
     let snapshot = call.console.catalog.snapshot().await;
-    let Backlog { queues, mut gaps, .. } = snapshot.backlog(&call.login, BACKLOG_ROWS);
+    let queues = snapshot.queue_backlog(&call.login, BACKLOG_ROWS);
+    let mut gaps = snapshot.gaps.clone();
     let rows = mark_paused(&call.console.reader, &queues, &mut gaps).await;
     Ok(call.catalog_page(&snapshot, &rows, rows.len(), gaps))
 }
@@ -70,8 +71,8 @@ pub(super) async fn group_backlog(call: &Call) -> ApiResult {
     call.check(&[b"t.info"])?;
     call.check_any(&[&[b"t.groups"], &[b"xinfo", b"groups"]])?;
     let snapshot = call.console.catalog.snapshot().await;
-    let Backlog { groups, gaps, .. } = snapshot.backlog(&call.login, BACKLOG_ROWS);
-    Ok(call.catalog_page(&snapshot, &groups, groups.len(), gaps))
+    let groups = snapshot.group_backlog(&call.login, BACKLOG_ROWS);
+    Ok(call.catalog_page(&snapshot, &groups, groups.len(), snapshot.gaps.clone()))
 }
 
 pub(super) fn history(call: &Call, request: HistoryRequest) -> ApiResult {

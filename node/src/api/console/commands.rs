@@ -79,17 +79,18 @@ pub(super) async fn download(call: &Call, request: ReadRequest) -> ApiResult<Byt
 pub(super) async fn change(call: &Call, request: ChangeRequest) -> ApiResult {
     let ChangeRequest { database, shown, writes } = request;
     if [shown.len(), writes.len()].iter().any(|count| !(1..=COMMANDS_MAX).contains(count)) {
-        let message = format!("a change needs 1 to {COMMANDS_MAX} reads, and as many writes");
+        let message =
+            format!("a change needs 1 to {COMMANDS_MAX} reads and 1 to {COMMANDS_MAX} writes");
         return Err(ApiError::invalid(message));
     }
 
-    let (_, key) = authorize_command(call, database, &writes[0])?;
+    let (first, key) = authorize_command(call, database, &writes[0])?;
     let on_key = |(command, own_key)| match own_key == key {
         true => Ok(command),
         false => Err(ApiError::invalid("all commands of a change must use one key")),
     };
-    let mut commands = Vec::new();
-    for words in &writes {
+    let mut commands = vec![first];
+    for words in &writes[1..] {
         commands.push(on_key(authorize_command(call, database, words)?)?);
     }
     let mut checks = Vec::new();

@@ -20,6 +20,7 @@ use super::call::Call;
 use super::error::ApiResult;
 use super::reader::run_buffered;
 use super::text::text;
+use crate::api::ranking::highest;
 use crate::api::resp;
 
 /// How long another node may take to respond.
@@ -65,7 +66,7 @@ pub(super) async fn hot_keys(call: &Call) -> ApiResult {
         }
     }
 
-    let rows = highest(hot, HOT_KEYS_MAX).map(|((database, key), requests)| {
+    let rows = highest(hot, HOT_KEYS_MAX).into_iter().map(|((database, key), requests)| {
         json!({ "database": database, "name": text(key), "requests": requests })
     });
     Ok(json!({ "rows": rows.collect::<Vec<_>>(), "gaps": gaps }))
@@ -168,7 +169,7 @@ pub(super) async fn clients(call: &Call, request: ClientsRequest) -> ApiResult {
                 *sums.entry(&count.value).or_default() += count.count;
             }
         }
-        highest(sums, TOP_ROWS).collect::<Vec<_>>()
+        highest(sums, TOP_ROWS)
     };
     Ok(json!({
         "rows": rows.collect::<Vec<_>>(),
@@ -213,13 +214,6 @@ pub(super) fn refusals(call: &Call) -> ApiResult {
         })
     });
     Ok(refusals.collect())
-}
-
-/// Returns the `count` entries with the highest sums, highest first.
-fn highest<K>(sums: BTreeMap<K, u64>, count: usize) -> impl Iterator<Item = (K, u64)> {
-    let mut entries: Vec<_> = sums.into_iter().collect();
-    entries.sort_by_key(|(_, sum)| Reverse(*sum));
-    entries.into_iter().take(count)
 }
 
 /// Queries all members. Returns their diagnostics by name, and a message that lists the members

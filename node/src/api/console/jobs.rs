@@ -2,8 +2,9 @@
 //! it.
 
 use bytes::Bytes;
-use flin_data::operation::{MessageDescription, QueueWrite};
+use flin_data::operation::{MessageDescription, QueueWrite, Write, queue_shard_key};
 use flin_dispatch::keyspace::reply::parse;
+use flin_storage::ids::FeatureLevel;
 use serde::Deserialize;
 use serde_json::json;
 
@@ -24,7 +25,7 @@ pub(super) struct JobRequest {
 
 pub(super) async fn find(call: &Call, request: JobRequest) -> ApiResult {
     let (shard, message) = load(call, "q.find", &request).await?;
-    Ok(to_json(&message, shard, call.console.reader.now_ms()))
+    Ok(to_json(&message, None, shard, call.console.reader.now_ms()))
 }
 
 pub(super) async fn download(call: &Call, request: JobRequest) -> ApiResult<Bytes> {
@@ -32,16 +33,28 @@ pub(super) async fn download(call: &Call, request: JobRequest) -> ApiResult<Byte
     Ok(message.payload.unwrap_or_default())
 }
 
+/// Cancels the message that the page has shown. A user who may not see the job has only named its
+/// ID, and cancels all messages that have it.
 pub(super) async fn cancel(call: &Call, request: JobRequest) -> ApiResult {
-    let (_, current) = load(call, "q.cancel", &request).await?;
-    if request.id.is_some_and(|shown| shown != current.id.to_string()) {
+    let (shard, current) = load(call, "q.cancel", &request).await?;
+    if request.id.as_ref().is_some_and(|shown| *shown != current.id.to_string()) {
         return Err(ApiError::conflict("a newer job has this ID now, so nothing was removed"));
     }
 
     let key = call.key_to_change("q.cancel", &request.queue).await?;
-    let keyspace = call.console.reader.keyspace()?;
-    let cancel = QueueWrite::Cancel { job_id: request.job_id.0 };
-    match parse::<u64>(keyspace.queues().write(&key, cancel).await?)? {
+    let reader = &call.console.reader;
+    let keyspace = reader.keyspace()?;
+    let job_id = request.job_id.0;
+    let reply = if request.id.is_none() {
+        keyspace.queues().write(&key, QueueWrite::Cancel { job_id }).await?
+    } else if reader.allows(FeatureLevel::SIXTH) {
+        let write = QueueWrite::CancelOne { job_id, id: current.id };
+        keyspace.write(Write::Queue { key: queue_shard_key(&key, shard), write }).await?
+    } else {
+        return Err(ApiError::invalid("finalize the cluster's upgrade first, or use Q.CANCEL"));
+    };
+
+    match parse::<u64>(reply)? {
         0 => Err(unknown_job()),
         _ => Ok(json!({})),
     }

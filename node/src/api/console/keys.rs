@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use flin_data::keys::{prefix_end, successor};
 use flin_data::operation::{Browse, BrowsePage, BrowseRow, DatabaseRead, Kind, Read, TtlUnit};
-use flin_dispatch::keyspace::OperationError;
+use flin_dispatch::keyspace::reply::parse;
 use flin_storage::ids::PartitionId;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -127,11 +127,7 @@ pub(super) async fn read_page(
 pub(super) async fn describe(call: &Call, target: Target) -> ApiResult {
     let reader = &call.console.reader;
     let key = call.key_for("type", &target)?;
-    let kind: Option<Kind> = reader
-        .read(Read::Type { key: key.clone() })
-        .await?
-        .parse()
-        .map_err(OperationError::from)?;
+    let kind: Option<Kind> = parse(reader.read(Read::Type { key: key.clone() }).await?)?;
     Ok(json!({ "type": kind.map_or("none", Kind::as_str), "expiry": expiry(reader, &key).await? }))
 }
 

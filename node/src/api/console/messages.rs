@@ -1,12 +1,12 @@
 //! API calls about the messages in a queue.
 
-use std::cmp::Reverse;
 use std::collections::BTreeMap;
+use std::slice;
 
 use bytes::Bytes;
 use flin_data::operation::{
     Inspection, MessageDescription, MessagePage, MessagePosition, MessageState, QUEUE_SHARDS_MAX,
-    QueueRead, QueueWrite, Reply, Write, queue_shard_key,
+    QueueRead, QueueWrite, REASON_START_BYTES, Reply, Write, queue_shard_key,
 };
 use flin_dispatch::keyspace::OperationError;
 use flin_dispatch::keyspace::reply::{array, parse};
@@ -19,6 +19,7 @@ use super::error::{ApiError, ApiResult};
 use super::queues::{read, shards};
 use super::reader::{Gaps, ReadResult, Reader, run_buffered};
 use super::text::{Text, excerpt, text};
+use crate::api::ranking::highest;
 
 /// The maximum number of messages on a page.
 const PAGE_MESSAGES: usize = 50;
@@ -41,7 +42,7 @@ pub(super) struct ReasonFilter {
     /// Text that the reason must contain.
     #[serde(default)]
     pub(super) reason: Text,
-    /// Whether the text must be the whole reason, as far as a page shows it.
+    /// Whether the text must instead be the whole reason, or the label of a long one.
     #[serde(default)]
     is_exact: bool,
 }
@@ -76,7 +77,13 @@ pub(super) struct MessageRequest {
 }
 
 impl ReasonFilter {
-    /// Returns whether a reason that contains the text is chosen.
+    /// Returns the text that the shards search for.
+    fn searched(&self) -> Bytes {
+        let text = &self.reason.0;
+        if self.is_exact { text.slice(..text.len().min(REASON_START_BYTES)) } else { text.clone() }
+    }
+
+    /// Returns whether a reason that a shard has found is chosen.
     fn admits(&self, reason: &[u8]) -> bool {
         !self.is_exact || reason == self.reason.0
     }
@@ -90,7 +97,7 @@ impl ReasonFilter {
         (shard, from): Cursor,
         count: u32,
     ) -> ReadResult<MessagePage> {
-        let list = Inspection::List { state, from, count, reason: self.reason.0.clone() };
+        let list = Inspection::List { state, from, count, reason: self.searched() };
         let mut page: MessagePage = parse(inspect(reader, queue, shard, list).await?)?;
         page.messages.retain(|message| message.reason.as_ref().is_none_or(|own| self.admits(own)));
         Ok(page)
@@ -130,9 +137,12 @@ pub(super) async fn list(call: &Call, request: ListRequest) -> ApiResult {
             Err(error) if shards == 1 => return Err(error.into()),
             page => gaps.note(page).unwrap_or_default(),
         };
-        rows.extend(
-            gaps.note(with_job_ids(call, &key, shard, &page.messages).await).unwrap_or_default(),
-        );
+        let job_ids = gaps.note(job_ids(reader, &key, shard, &page.messages).await);
+        let mut job_ids = job_ids.unwrap_or_default().into_iter();
+        for message in &page.messages {
+            let job_id = job_ids.next().flatten();
+            rows.push(to_json(message, job_id.as_deref(), shard, reader.now_ms()));
+        }
         (shard, from) = cursor_after(shard, &page);
     }
 
@@ -144,7 +154,7 @@ pub(super) async fn list(call: &Call, request: ListRequest) -> ApiResult {
 pub(super) async fn reasons(call: &Call, request: ReasonsRequest) -> ApiResult {
     let reader = &call.console.reader;
     let key = call.key_for("q.dead", &request.queue)?;
-    let inspection = Inspection::Reasons { containing: request.filter.reason.0.clone() };
+    let inspection = Inspection::Reasons { containing: request.filter.searched() };
     let shards = 0..shards(reader, &key).await?;
     let replies = shards.map(|shard| inspect(reader, &key, shard, inspection.clone()));
 
@@ -178,16 +188,17 @@ pub(super) async fn reasons(call: &Call, request: ReasonsRequest) -> ApiResult {
         }
     }
 
-    let mut reasons: Vec<_> = counts.into_iter().collect();
-    reasons.sort_by_key(|(_, count)| Reverse(*count));
-    reasons.truncate(REASONS_MAX);
+    let reasons = highest(counts, REASONS_MAX);
     Ok(json!({ "matching": matching, "isComplete": is_complete, "reasons": reasons }))
 }
 
 pub(super) async fn describe(call: &Call, request: MessageRequest) -> ApiResult {
     let message = request.load(call).await?;
     let key = call.stored_key(&request.queue)?;
-    Ok(with_job_ids(call, &key, request.shard, &[message]).await?.remove(0))
+    let reader = &call.console.reader;
+    let job_ids = job_ids(reader, &key, request.shard, slice::from_ref(&message)).await?;
+    let job_id = job_ids.into_iter().next().flatten();
+    Ok(to_json(&message, job_id.as_deref(), request.shard, reader.now_ms()))
 }
 
 pub(super) async fn download(call: &Call, request: MessageRequest) -> ApiResult<Bytes> {
@@ -252,35 +263,35 @@ pub(super) fn why_still_dead(reply: &Reply) -> Option<String> {
     }
 }
 
-/// Converts messages of one shard to JSON, and adds the IDs that their producers gave them.
-async fn with_job_ids(
-    call: &Call,
+/// Returns the IDs that producers gave to messages of one shard, or nothing if the shard's node may
+/// be too old to tell.
+async fn job_ids(
+    reader: &Reader,
     queue: &Bytes,
     shard: u32,
     messages: &[MessageDescription],
-) -> ReadResult<Vec<Value>> {
-    let reader = &call.console.reader;
-    let mut rows: Vec<_> =
-        messages.iter().map(|message| to_json(message, shard, reader.now_ms())).collect();
-    if rows.is_empty() || !reader.allows(FeatureLevel::SIXTH) {
-        return Ok(rows);
+) -> ReadResult<Vec<Option<Bytes>>> {
+    if messages.is_empty() || !reader.allows(FeatureLevel::SIXTH) {
+        return Ok(Vec::new());
     }
 
     let ids = messages.iter().map(|message| message.id).collect();
-    let job_ids = inspect(reader, queue, shard, Inspection::JobIds { ids }).await?;
-    for (row, job_id) in rows.iter_mut().zip(parse::<Vec<Option<Bytes>>>(job_ids)?) {
-        row["jobId"] = job_id.as_deref().map(text).into();
-    }
-    Ok(rows)
+    parse(inspect(reader, queue, shard, Inspection::JobIds { ids }).await?)
 }
 
 /// Converts a message to JSON. Times are relative to `now_ms`, because the browser's clock may be
 /// wrong.
-pub(super) fn to_json(message: &MessageDescription, shard: u32, now_ms: u64) -> Value {
+pub(super) fn to_json(
+    message: &MessageDescription,
+    job_id: Option<&[u8]>,
+    shard: u32,
+    now_ms: u64,
+) -> Value {
     let left = |at_ms: u64| at_ms.saturating_sub(now_ms);
     let waits = matches!(message.state, MessageState::Delayed | MessageState::Leased);
     json!({
         "id": message.id.to_string(),
+        "jobId": job_id.map(text),
         "shard": shard,
         "state": message.state.as_str(),
         "priority": message.priority,

@@ -40,7 +40,13 @@ impl Catalog for CatalogService {
     ) -> Result<Response<Backlog>, Status> {
         let login = self.call(&request)?.login;
         let snapshot = self.0.catalog.snapshot().await;
-        Ok(Response::new(snapshot.backlog(&login, rows(request.get_ref().count))))
+        let count = rows(request.get_ref().count);
+        Ok(Response::new(Backlog {
+            queues: snapshot.queue_backlog(&login, count),
+            groups: snapshot.group_backlog(&login, count),
+            gaps: snapshot.gaps.clone(),
+            time_ms: snapshot.time_ms,
+        }))
     }
 
     async fn get_slow_log(

@@ -300,10 +300,13 @@ impl Queue<'_> {
         Ok(is_removed)
     }
 
-    /// Removes the messages that have the id `name`, and returns their number.
-    pub(super) fn cancel(&mut self, name: &Bytes) -> Result<usize> {
+    /// Removes the messages that have the id `name`, or `only` one of them. Returns their number.
+    pub(super) fn cancel(&mut self, name: &Bytes, only: Option<u64>) -> Result<usize> {
         let holder = load_holder(&self.elements, name)?;
-        let messages = messages_with_id(&self.elements, &self.state, name, self.now)?;
+        let mut messages = messages_with_id(&self.elements, &self.state, name, self.now)?;
+        if let Some(only) = only {
+            messages.retain(|(id, _)| *id == only);
+        }
 
         for (id, status) in messages.iter().copied() {
             self.withdraw(id, status, Naming::Cancelled)?;

@@ -4,10 +4,11 @@ use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 
 use bytes::Bytes;
+use xxhash_rust::xxh3::xxh3_64;
 
 use crate::collection::Elements;
 use crate::limits::PAGE_BYTES_MAX;
-use crate::queue::inspection::{Inspection, MessagePosition, MessageState};
+use crate::queue::inspection::{Inspection, MessagePosition, MessageState, REASON_START_BYTES};
 use crate::queue::layout::{
     DEAD_LETTER_SCAN_LIMIT, Holder, Naming, Status, Timer, blocked, dead, deduplication, id_of,
     load_body, load_status, name_of, parse_timer, ready, reason_contains, timer,
@@ -19,8 +20,10 @@ use flin_storage::engine::Result;
 
 /// The maximum number of messages in a page.
 const PAGE_MESSAGES_MAX: u32 = 200;
-/// The length to which a page truncates payloads and reasons.
+/// The length to which a page truncates payloads, and the maximum length of a reason's label.
 const PREVIEW_BYTES: usize = 256;
+/// The number of trailing bytes of a long reason that its label keeps.
+const REASON_END_BYTES: usize = 100;
 /// The size of the largest message whose body is loaded for a page.
 const PREVIEWED_BYTES_MAX: u64 = 16 << 10;
 /// The maximum number of distinct reasons that are counted.
@@ -175,7 +178,7 @@ impl<'a> Page<'a> {
             let id = id_of(element);
             self.examine(MessagePosition { order: 0, id }, reason.len())?;
             if reason_contains(reason, part) {
-                self.found.push((id, Some(preview(reason))));
+                self.found.push((id, Some(label(reason))));
             }
             ControlFlow::Continue(())
         })
@@ -206,7 +209,7 @@ fn reasons(queue: &dyn Elements, part: &[u8]) -> Result<Reply> {
         }
         if reason_contains(reason, part) {
             matching += 1;
-            let reason = preview(reason);
+            let reason = label(reason);
             if counts.len() < REASONS_MAX || counts.contains_key(&reason) {
                 *counts.entry(reason).or_default() += 1;
             }
@@ -250,6 +253,20 @@ fn job_ids(queue: &dyn Elements, ids: &[u64]) -> Result<Reply> {
 
 fn preview(bytes: &[u8]) -> Bytes {
     Bytes::copy_from_slice(&bytes[..bytes.len().min(PREVIEW_BYTES)])
+}
+
+/// Shortens a long reason. The end is kept because a stack trace often names its error there.
+fn label(reason: &[u8]) -> Bytes {
+    if reason.len() <= PREVIEW_BYTES {
+        return Bytes::copy_from_slice(reason);
+    }
+
+    // Cut before a character, which is at most three bytes ahead in UTF-8.
+    let boundary = |at: usize| (at..at + 3).find(|at| reason[*at] & 0xc0 != 0x80).unwrap_or(at + 3);
+    let start = &reason[..boundary(REASON_START_BYTES)];
+    let end = &reason[boundary(reason.len() - REASON_END_BYTES)..];
+    let hash = format!(" #{:016x}", xxh3_64(reason));
+    [start, "…".as_bytes(), end, hash.as_bytes()].concat().into()
 }
 
 fn describe(

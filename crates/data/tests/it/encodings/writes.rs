@@ -181,6 +181,7 @@ fn level_5_queue_write_encoding_is_stable() {
     };
     pin(Add { jobs: vec![job], to_shard: true }, "11016b0e0101610001016202030401050601016101");
     pin(Cancel { job_id: a() }, "11016b0f0161");
+    pin(CancelOne { job_id: a(), id: 300 }, "11016b140161ac02");
     pin(Postpone { receipts: receipts(), delay_ms: 7 }, "11016b1001ac020507");
     pin(Reject { receipts: receipts(), reason: a() }, "11016b1101ac02050161");
 

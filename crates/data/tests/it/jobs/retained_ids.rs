@@ -58,6 +58,30 @@ fn window_alone_decides_about_a_plain_duplicate_and_all_copies_keep_the_id() {
 }
 
 #[test]
+fn cancelling_one_message_keeps_the_others_with_its_id() {
+    for cancelled in 0..3 {
+        let mut jobs = queue(&[]);
+        let mut left = vec!["first", "second", "third"];
+        let mut ids = Vec::new();
+        for payload in &left {
+            jobs.pass(LONG_MS);
+            ids.push(jobs.add(named("x", Recent, payload)).id);
+        }
+
+        let id = ids.remove(cancelled);
+        let mut cancel =
+            |name: &'static str| jobs.write(QueueWrite::CancelOne { job_id: name.into(), id });
+        assert_eq!([cancel("y"), cancel("x"), cancel("x")], [0, 1, 0].map(Reply::Int));
+
+        left.remove(cancelled);
+        assert_eq!(jobs.find("x").map(|found| found.id), ids.pop());
+        assert_eq!(jobs.pop_payloads(), left);
+        jobs.pass(LONG_MS);
+        assert!(jobs.partition.records().is_empty());
+    }
+}
+
+#[test]
 fn cancellation_reaches_every_running_job_that_was_replaced() {
     for uniqueness in [Recent, Unique] {
         let mut jobs = queue(&[]);

@@ -51,6 +51,7 @@ fn recording_of_level_1_has_every_write_of_that_level() {
         // Added in level 6.
         "Write::PutRecord",
         "Write::Receipt",
+        "QueueWrite::CancelOne",
         "TopicWrite::Delete",
     ]);
 }
@@ -86,6 +87,7 @@ fn recording_of_level_2_has_every_write_of_that_level() {
         // Added in level 6.
         "Write::PutRecord",
         "Write::Receipt",
+        "QueueWrite::CancelOne",
         "RestoreWrite::InquireFormat6",
         "TopicWrite::Delete",
     ]);
@@ -122,6 +124,7 @@ fn recordings_have_every_write_of_level_3() {
         // Added in level 6.
         "Write::PutRecord",
         "Write::Receipt",
+        "QueueWrite::CancelOne",
         "RestoreWrite::InquireFormat6",
         "TopicWrite::Delete",
     ]);
@@ -201,7 +204,7 @@ impl Coverage {
             },
             Write::Queue { write, .. } => note! { self, write, QueueWrite:
                 Push Lease Acknowledge Return Extend Redrive RedriveOne RemoveDead Remove Purge
-                Delete Configure Add Cancel Postpone Reject
+                Delete Configure Add Cancel CancelOne Postpone Reject
             },
             Write::Stream { write, .. } => self.add_stream_write(write),
             Write::Topic { write, .. } => self.add_topic_write(write),

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use flin_data::database::Database;
 use flin_data::operation::{Kind, split_shard};
-use flin_proto::admin::{Backlog, GroupBacklog, QueueBacklog};
+use flin_proto::admin::{GroupBacklog, QueueBacklog};
 
 use super::bullmq;
 use super::scan::{FoundKey, Inventory};
@@ -27,7 +27,7 @@ pub(in crate::api::console) struct Snapshot {
     topics: Vec<Row>,
     /// Messages that explain why data may be missing.
     pub(in crate::api::console) gaps: Vec<String>,
-    time_ms: u64,
+    pub(in crate::api::console) time_ms: u64,
     /// False for the empty placeholder snapshot that is used during the first scan.
     pub(super) is_ready: bool,
 }
@@ -113,15 +113,27 @@ impl Snapshot {
         self.topics.iter().filter(|row| row.allows(login, "t.info"))
     }
 
-    /// Returns the `count` queues and the `count` consumer groups that most need attention.
-    pub(in crate::api::console) fn backlog(&self, login: &Login, count: usize) -> Backlog {
-        let queues = self.queues(login).take(count).map(Row::queue_backlog).collect();
+    /// Returns the `count` queues that most need attention.
+    pub(in crate::api::console) fn queue_backlog(
+        &self,
+        login: &Login,
+        count: usize,
+    ) -> Vec<QueueBacklog> {
+        self.queues(login).take(count).map(Row::queue_backlog).collect()
+    }
+
+    /// Returns the `count` consumer groups that are furthest behind.
+    pub(in crate::api::console) fn group_backlog(
+        &self,
+        login: &Login,
+        count: usize,
+    ) -> Vec<GroupBacklog> {
         let rows = self.topics(login);
         let mut groups: Vec<_> =
             rows.filter_map(|row| row.group_backlogs(login)).flatten().collect();
         groups.sort_by_key(|group| Reverse((group.lag_ms, group.lag)));
         groups.truncate(count);
-        Backlog { queues, groups, gaps: self.gaps.clone(), time_ms: self.time_ms }
+        groups
     }
 }
 

@@ -1,6 +1,5 @@
 //! Reports this node's slow log, activity and clients to the console, which may run on any node.
 
-use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use flin_proto::admin::Grouping;
@@ -8,6 +7,7 @@ use flin_proto::peer::{
     ActivityRate, ClientCount, DiagnoseRequest, Diagnostics, HotKey, SlowRequest,
 };
 
+use crate::api::ranking::highest;
 use crate::api::resp::stats::Stats;
 
 const HOT_KEYS_MAX: usize = 20;
@@ -82,9 +82,7 @@ fn add_clients(
     }
 
     for (field, values) in counts {
-        let mut values: Vec<_> = values.into_iter().collect();
-        values.sort_by_key(|(_, count)| Reverse(*count));
-        for (value, count) in values.into_iter().take(COUNTS_MAX) {
+        for (value, count) in highest(values, COUNTS_MAX) {
             diagnostics.client_counts.push(ClientCount { field: field.to_owned(), value, count });
         }
     }
