@@ -41,7 +41,7 @@ use crate::peer::transport::{
     CONNECTION_WINDOW_BYTES, KEEP_ALIVE_INTERVAL, KEEP_ALIVE_TIMEOUT, MESSAGE_BYTES_MAX,
     STREAM_WINDOW_BYTES,
 };
-use crate::{metrics, standalone};
+use crate::{metrics, panics, standalone};
 
 /// The maximum number of pending connections, which the kernel may cap further. It is large because
 /// all clients of a failed node reconnect at the same time, and a client that overflows the backlog
@@ -203,9 +203,8 @@ pub(super) fn open(node: &Node, console_slot: ConsoleSlot) -> Result<Ports, Serv
         key_families: settings.key_families.clone(),
     });
     if settings.is_standalone && node.bootstrap.phase == Phase::Forming {
-        ports
-            .forming
-            .spawn(standalone::form(admin_handler.clone(), settings.bootstrap_file.clone()));
+        let form = standalone::form(admin_handler.clone(), settings.bootstrap_file.clone());
+        ports.forming.spawn(panics::essential(form));
     }
 
     let console = start_console(node, admin_handler.clone(), services.clone());
