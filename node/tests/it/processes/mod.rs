@@ -23,6 +23,7 @@ mod followers;
 mod forwarded_transactions;
 mod forwarding;
 mod groups;
+mod heavy_mix;
 mod io_errors;
 mod large_values;
 mod links;

@@ -26,7 +26,7 @@ async fn from_clients(
 }
 
 /// Adds `count` elements of `bytes` each to `key`, in descending order.
-async fn fill(wire: &mut Wire, command: &str, key: &str, count: usize, bytes: usize) {
+pub(super) async fn fill(wire: &mut Wire, command: &str, key: &str, count: usize, bytes: usize) {
     let numbers: Vec<_> = (0..count).rev().collect();
     for numbers in numbers.chunks((4 << 20) / (bytes + 32)) {
         let mut words = vec![command.to_owned(), key.to_owned()];

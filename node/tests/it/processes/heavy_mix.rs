@@ -1,0 +1,174 @@
+//! Tests that no mix of the heaviest commands gets a node killed or costs it its leadership, under
+//! a memory limit that the kernel enforces.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+
+use flin_proto::admin::ListPartitionsRequest;
+use flin_resp::Value;
+use futures::future::join_all;
+use rustix::process::Pid;
+use tokio::io::AsyncReadExt as _;
+use tokio::time::{sleep, timeout};
+
+use super::cluster::{Cluster, TIMEOUT};
+use super::overload::{assert_peak, retry_request, start};
+use super::working_memory::fill;
+use crate::resp::wire::{Wire, encode};
+
+const NODES: usize = 3;
+const CLIENTS: usize = 100;
+const DURATION: Duration = Duration::from_secs(600);
+
+/// The commands of the mix. `OWN` stands for one of a few keys that the clients overwrite.
+const COMMANDS: &[&str] = &[
+    "SORT list LIMIT 0 10",
+    "SORT list DESC LIMIT 0 10 STORE OWN",
+    "LRANGE list 0 -1",
+    "SINTERCARD 2 set other-set",
+    "SUNIONSTORE OWN set other-set",
+    "SMEMBERS set",
+    "ZUNIONSTORE OWN 1 set",
+    "COPY set OWN REPLACE",
+    "BITOP NOT OWN bitmap",
+    "BITCOUNT bitmap",
+    "GET bitmap",
+    "KEYS *",
+    "EVAL \"return redis.call('GET', KEYS[1])\" 1 bitmap",
+    "EVAL \"local t = {} for i = 1, 50 do t[i] = string.rep('x', 1e6 + i) end return #t\" 0",
+];
+
+/// The starts of the errors with which an overloaded node may answer.
+const OVERLOAD_ERRORS: [&str; 2] = ["TRYAGAIN", "ERR Script exceeded the time limit"];
+
+/// A cgroup that limits the memory of one process. It can only be removed after that process.
+struct MemoryLimit(PathBuf);
+
+impl MemoryLimit {
+    fn new(process: Pid, bytes: u64) -> MemoryLimit {
+        let version_1 = Path::new("/sys/fs/cgroup/memory");
+        let (root, file) = match version_1.is_dir() {
+            true => (version_1, "memory.limit_in_bytes"),
+            false => (Path::new("/sys/fs/cgroup"), "memory.max"),
+        };
+
+        let process = process.as_raw_nonzero().to_string();
+        let group = root.join(format!("flin-test-{process}"));
+        fs::create_dir(&group).expect("SKIPPED: only root may create a cgroup");
+        fs::write(group.join(file), bytes.to_string()).unwrap();
+        fs::write(group.join("cgroup.procs"), process).unwrap();
+        MemoryLimit(group)
+    }
+}
+
+impl Drop for MemoryLimit {
+    fn drop(&mut self) {
+        let _ = fs::remove_dir(&self.0);
+    }
+}
+
+async fn load(address: SocketAddr) {
+    let mut wire = Wire::connect(address).await;
+    fill(&mut wire, "RPUSH", "list", 1_000_000, 8).await;
+    fill(&mut wire, "SADD", "set", 200_000, 36).await;
+    fill(&mut wire, "SADD", "other-set", 100_000, 36).await;
+    retry_request(&mut wire, &encode(&["SET", "bitmap", &"x".repeat(16 << 20)])).await;
+
+    for batch in 0..100 {
+        let pairs = (0..1_000).flat_map(|number| [format!("{batch}:{number:0100}"), "1".into()]);
+        let words: Vec<String> = ["MSET".into()].into_iter().chain(pairs).collect();
+        retry_request(&mut wire, &encode(&words)).await;
+    }
+}
+
+/// Sends random commands until `end`. Returns each command with whether it was served.
+async fn send_mix(address: SocketAddr, seed: u64, end: Instant) -> Vec<(&'static str, bool)> {
+    let mut random = fastrand::Rng::with_seed(seed);
+    let mut outcomes = Vec::new();
+    while Instant::now() < end {
+        let command = *random.choice(COMMANDS).unwrap();
+        let request = command.replace("OWN", &format!("own-{}", random.u8(..8)));
+
+        // Decoding the large replies would cost more than producing them.
+        let mut wire = Wire::connect(address).await;
+        wire.send(format!("{request}\r\nQUIT\r\n")).await;
+        let mut reply = Vec::new();
+        timeout(TIMEOUT, wire.stream.read_to_end(&mut reply)).await.expect(command).unwrap();
+
+        let start = String::from_utf8_lossy(&reply[..reply.len().min(300)]);
+        match start.strip_prefix('-') {
+            Some(error) => {
+                let is_expected = OVERLOAD_ERRORS.iter().any(|known| error.starts_with(known));
+                assert!(is_expected, "{command}: {error}");
+            }
+            None => assert!(reply.ends_with(b"\r\n+OK\r\n"), "{command} got part of a reply"),
+        }
+        outcomes.push((command, !start.starts_with('-')));
+    }
+    outcomes
+}
+
+/// Repeats a plain `SET` until `end`, and returns the longest wait.
+async fn send_small_writes(address: SocketAddr, end: Instant) -> Duration {
+    let mut wire = Wire::connect(address).await;
+    let mut longest = Duration::ZERO;
+    while Instant::now() < end {
+        let began = Instant::now();
+        wire.send("SET small 1\r\n").await;
+        assert_eq!(wire.reply().await, Some(Value::OK));
+        longest = longest.max(began.elapsed());
+        sleep(Duration::from_millis(20)).await;
+    }
+    longest
+}
+
+async fn term(cluster: &Cluster) -> u64 {
+    let mut admin = cluster.wait_for(0, |status| status.leaderless == 0).await;
+    let response = admin.list_partitions(ListPartitionsRequest {}).await.unwrap();
+    response.into_inner().partitions[0].term
+}
+
+async fn run_mix(memory: &'static str, mebibytes: u64) {
+    // The limits are declared first, so that they are dropped after the nodes.
+    let mut limits = Vec::new();
+    let (cluster, address) = start(NODES, memory).await;
+    limits.extend((0..NODES).map(|node| MemoryLimit::new(cluster.pid(node), mebibytes << 20)));
+    load(address).await;
+
+    let first_term = term(&cluster).await;
+    let end = Instant::now() + DURATION;
+    let address_of = |client: usize| cluster.resp_address(client % NODES).parse().unwrap();
+    let clients =
+        (0..CLIENTS).map(|client| tokio::spawn(send_mix(address_of(client), client as u64, end)));
+    let writers = (0..NODES).map(|node| tokio::spawn(send_small_writes(address_of(node), end)));
+    let (outcomes, waits) = tokio::join!(join_all(clients), join_all(writers));
+
+    let mut counts = BTreeMap::<_, [usize; 2]>::new();
+    for (command, is_served) in outcomes.into_iter().flat_map(Result::unwrap) {
+        counts.entry(command).or_default()[usize::from(is_served)] += 1;
+    }
+    for (command, [refused, served]) in &counts {
+        eprintln!("{served:5} served, {refused:5} refused: {command}");
+    }
+    let waits: Vec<_> = waits.into_iter().map(Result::unwrap).collect();
+    eprintln!("the longest wait of a SET through each node: {waits:.1?}");
+
+    assert!(counts.values().all(|[_, served]| *served > 0), "a command was never served");
+    assert_eq!(term(&cluster).await, first_term, "there was an election");
+    assert_peak(&cluster, NODES, mebibytes as f64).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "long: ten minutes of load; needs root"]
+async fn heaviest_commands_cause_no_kill_and_no_election_with_512_mib() {
+    run_mix("512MiB", 512).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "long: ten minutes of load; needs root"]
+async fn heaviest_commands_cause_no_kill_and_no_election_with_1_gib() {
+    run_mix("1GiB", 1_024).await;
+}
