@@ -6,15 +6,12 @@
 //! other. A node that joins later first contacts the members listed in the file, although they may
 //! be gone by then.
 
+use std::io;
 use std::path::{Path, PathBuf};
-use std::{fs, io};
 
 use flin_meta::{BadGenesis, Genesis, GenesisMember};
 use flin_storage::ids::{ClusterId, NodeId};
 use serde::{Deserialize, Serialize};
-
-/// The maximum size of a bootstrap file. A file with 1,000 members needs less than half of this.
-const FILE_BYTES_MAX: u64 = 1 << 20;
 
 /// The number of partitions of a cluster that `flin-node` creates itself.
 pub(crate) const PARTITIONS_DEFAULT: u16 = 64;
@@ -50,12 +47,6 @@ pub enum BootstrapError {
          mounted"
     )]
     Unreadable { path: PathBuf, source: io::Error },
-    /// The file is far too large.
-    #[error("the bootstrap file {path} is {bytes} bytes long; the limit is {FILE_BYTES_MAX}")]
-    TooLarge { path: PathBuf, bytes: u64 },
-    /// The file is not UTF-8. For example, the Windows shell writes UTF-16.
-    #[error("the bootstrap file {path} is not UTF-8 text; convert UTF-16 to UTF-8")]
-    NotUtf8 { path: PathBuf, source: std::str::Utf8Error },
     /// The file is not the expected JSON. The source error describes the problem and gives its
     /// line.
     #[error("the bootstrap file {path} is malformed; fix the error described in the cause")]
@@ -118,17 +109,10 @@ pub(crate) fn new_cluster_id() -> ClusterId {
 /// Reads the parts of the file at `path` that are the same for every node.
 pub(crate) fn read_genesis(path: &Path) -> Result<(Genesis, Phase), BootstrapError> {
     let path_named = || path.to_owned();
-    let unreadable = |source| BootstrapError::Unreadable { path: path_named(), source };
-    let bytes = fs::metadata(path).map_err(unreadable)?.len();
-    if bytes > FILE_BYTES_MAX {
-        return Err(BootstrapError::TooLarge { path: path_named(), bytes });
-    }
-
-    let content = fs::read(path).map_err(unreadable)?;
-    let json = std::str::from_utf8(&content)
-        .map_err(|source| BootstrapError::NotUtf8 { path: path_named(), source })?;
+    let json = flin_text::read_file(path)
+        .map_err(|source| BootstrapError::Unreadable { path: path_named(), source })?;
     let File { cluster_id, partitions, replication_factor, phase, members } =
-        serde_json::from_str(json.trim_start_matches('\u{feff}'))
+        serde_json::from_str(&json)
             .map_err(|source| BootstrapError::Malformed { path: path_named(), source })?;
 
     let genesis = Genesis { cluster_id, partitions, replication_factor, members };
@@ -147,6 +131,8 @@ pub(crate) fn to_json(genesis: &Genesis, phase: Phase) -> String {
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
     use super::*;
 
     const GOOD: &str = r#"{
@@ -212,12 +198,11 @@ mod tests {
     }
 
     #[test]
-    fn utf16_is_rejected_with_an_error_that_names_it() {
+    fn utf16_is_accepted() {
         let text = format!("\u{feff}{GOOD}");
         let bytes: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
         let file = tempfile::NamedTempFile::new().unwrap();
         fs::write(file.path(), bytes).unwrap();
-        let error = Bootstrap::read(file.path(), "demo-0").unwrap_err().to_string();
-        assert!(error.ends_with("convert UTF-16 to UTF-8"), "{error}");
+        assert_eq!(Bootstrap::read(file.path(), "demo-0").unwrap(), read(GOOD, "demo-0").unwrap());
     }
 }

@@ -2,7 +2,7 @@
 //! `kubernetes.io/tls`.
 
 use std::fs::{self, OpenOptions};
-use std::io::{ErrorKind, Read as _, Write as _};
+use std::io::{ErrorKind, Write as _};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
 
@@ -21,28 +21,17 @@ pub const PUBLIC_CERTIFICATE_FILE: &str = "public.crt";
 /// The default file name of the public certificate's private key.
 pub const PUBLIC_KEY_FILE: &str = "public.key";
 
-/// The maximum file size. It equals the size limit of a Kubernetes Secret, and is several times the
-/// size of a bundle of all public CAs.
-const FILE_BYTES_MAX: u64 = 1 << 20;
-
-/// Reads a text file and strips any byte order mark. Returns `None` if the file does not exist.
+/// Reads a text file. Returns `None` if the file does not exist.
 pub(crate) fn read(path: &Path) -> Result<Option<String>, Error> {
-    let mut bytes = Vec::new();
-    let file = fs::File::open(path);
-    match file.and_then(|file| file.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes)) {
-        Err(cause) if cause.kind() == ErrorKind::NotFound => return Ok(None),
-        Err(cause) => return Err(Error::File { path: path.to_owned(), cause }),
-        Ok(count) if count as u64 > FILE_BYTES_MAX => {
-            let problem = "is larger than 1 MiB; is it the right file?";
-            return Err(Error::invalid(path.display(), problem));
+    match flin_text::read_file(path) {
+        // A bundle of concatenated files can have a byte order mark before each certificate.
+        Ok(text) => Ok(Some(text.replace('\u{feff}', ""))),
+        Err(cause) if cause.kind() == ErrorKind::NotFound => Ok(None),
+        Err(cause) if cause.kind() == ErrorKind::InvalidData => {
+            Err(Error::invalid(path.display(), "is not text; convert DER to PEM"))
         }
-        Ok(_) => {}
+        Err(cause) => Err(Error::File { path: path.to_owned(), cause }),
     }
-
-    let text = String::from_utf8(bytes).map_err(|_| {
-        Error::invalid(path.display(), "is not UTF-8 text; convert DER to PEM, and UTF-16 to UTF-8")
-    })?;
-    Ok(Some(text.replace('\u{feff}', "")))
 }
 
 /// Atomically replaces a file. Only the owner can read the new file.

@@ -1,7 +1,6 @@
 //! Secrets, which are read from files, compared in constant time and never printed.
 
 use std::fmt;
-use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
@@ -12,9 +11,6 @@ use super::{Given, SettingsError, Source};
 
 /// The maximum length of a secret in bytes.
 pub const SECRET_BYTES_MAX: usize = 4_096;
-/// The maximum size of a secret file. A larger file is assumed to be the wrong file and is not
-/// read, even if it is mostly whitespace.
-const FILE_BYTES_MAX: usize = 1 << 20;
 
 /// A password or shared secret that consists of visible ASCII characters. It is never printed and
 /// is compared in constant time. Clones share the value, so they all see a reload of the file.
@@ -73,7 +69,7 @@ impl Secret {
     /// # Errors
     /// Returns a [`SecretError`] that names the file and explains how to fix it.
     pub(crate) fn read(path: &Path) -> Result<Self, SecretError> {
-        Ok(Secret { path: Some(path.to_owned()), ..Secret::new(read_text(path)?) })
+        Ok(Secret { path: Some(path.to_owned()), ..Secret::new(read_secret(path)?) })
     }
 
     /// Returns a secret that matches nothing until its file can be read.
@@ -114,7 +110,7 @@ impl Secret {
         let Some(path) = self.path.as_ref().filter(|path| was_read || path.exists()) else {
             return Ok(false);
         };
-        let is_new = read_text(path).map(|text| self.set(text, now_ms));
+        let is_new = read_secret(path).map(|text| self.set(text, now_ms));
         self.values_mut().rotation.expire(now_ms, grace_ms);
         is_new
     }
@@ -147,17 +143,10 @@ impl Secret {
     }
 }
 
-fn read_text(path: &Path) -> Result<String, SecretError> {
-    let named = || path.to_owned();
-    let unreadable = |source| SecretError::Unreadable { path: named(), source };
-    let length = fs::metadata(path).map_err(unreadable)?.len();
-    let length = usize::try_from(length).unwrap_or(usize::MAX);
-    if length > FILE_BYTES_MAX {
-        return Err(SecretError::TooLong { path: named(), bytes: length });
-    }
-
-    let bytes = fs::read(path).map_err(unreadable)?;
-    check_text(bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&bytes).trim_ascii(), path)
+fn read_secret(path: &Path) -> Result<String, SecretError> {
+    let text = flin_text::read_file(path)
+        .map_err(|source| SecretError::Unreadable { path: path.to_owned(), source })?;
+    check_text(text.as_bytes().trim_ascii(), path)
 }
 
 /// Checks that `secret` is allowed. The error says that it comes from `path`.
@@ -240,6 +229,8 @@ impl Secrets {
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
     use super::*;
 
     fn read(content: &[u8]) -> Result<Secret, SecretError> {
@@ -295,10 +286,9 @@ mod tests {
     fn huge_file_is_rejected_by_its_size() {
         let file = tempfile::NamedTempFile::new().unwrap();
         file.as_file().set_len(3 << 30).unwrap();
-        let error = read_text(file.path()).unwrap_err().to_string();
-        assert!(
-            error.ends_with("holds 3221225472 bytes; a secret can have at most 4096"),
-            "{error}"
-        );
+        let Err(SecretError::Unreadable { source, .. }) = read_secret(file.path()) else {
+            panic!()
+        };
+        assert!(source.to_string().contains("larger than 1 MiB"), "{source}");
     }
 }

@@ -2,8 +2,8 @@
 //! configuration file, and the file over the defaults.
 
 use std::collections::BTreeMap;
+use std::fmt;
 use std::path::Path;
-use std::{fmt, fs};
 
 use clap::{Arg, ArgMatches};
 use flin_settings::{Kind, SETTINGS, Setting, Value, find, flag_name, variable_name};
@@ -13,9 +13,6 @@ use super::nearest::nearest;
 
 /// The setting that names the configuration file. It cannot be set in the file itself.
 pub(super) const CONFIG_FILE: &str = "config_file";
-
-/// The maximum size of the configuration file.
-const FILE_BYTES_MAX: u64 = 1 << 20;
 
 /// Environment variables that have the `FLIN_` prefix but belong to the build, the tests, clients
 /// or the `flin` tool.
@@ -212,15 +209,8 @@ fn flag(setting: &'static Setting) -> Arg {
 
 fn parse_file(path: &Path) -> Result<toml::Table, SettingsError> {
     let wrong = |reason: String| SettingsError::File { path: path.to_owned(), reason };
-    let metadata = fs::metadata(path).map_err(|error| wrong(format!("cannot read it: {error}")))?;
-    if metadata.len() > FILE_BYTES_MAX {
-        return Err(wrong(format!(
-            "it has {} bytes; the limit is {FILE_BYTES_MAX}",
-            metadata.len()
-        )));
-    }
     let text =
-        fs::read_to_string(path).map_err(|error| wrong(format!("cannot read it: {error}")))?;
+        flin_text::read_file(path).map_err(|error| wrong(format!("cannot read it: {error}")))?;
     text.parse().map_err(|error: toml::de::Error| wrong(error.to_string()))
 }
 

@@ -10,7 +10,6 @@ use k8s_openapi::api::core::v1::Secret;
 use k8s_openapi::jiff::Timestamp;
 
 use crate::error_chain::error_chain;
-use crate::secrets::text;
 use crate::validate::ValidatedCluster;
 
 /// How far a new certificate's validity is backdated to allow for clock skew.
@@ -72,9 +71,10 @@ pub fn given_certificate(
 
 /// Returns the PEM text under `key` in a Secret that the user provides.
 pub(super) fn pem_file(secret: &Secret, key: &str) -> Result<String, String> {
-    match text(secret, key) {
-        Some(text) => Ok(format!("{}\n", text.trim_start_matches('\u{feff}'))),
-        None => Err(format!("the key {key} is missing, or is not PEM in UTF-8: add it")),
+    let bytes = secret.data.as_ref().and_then(|data| data.get(key));
+    match bytes.map(|bytes| flin_text::read(&bytes.0[..])) {
+        Some(Ok(text)) => Ok(format!("{text}\n")),
+        _ => Err(format!("the key {key} is missing, or is not PEM in UTF-8: add it")),
     }
 }
 

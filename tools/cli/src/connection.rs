@@ -1,6 +1,5 @@
 //! The connection to a node, including its address, TLS, credentials and per-call timeout.
 
-use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -23,7 +22,6 @@ use tonic::transport::{Channel, Endpoint};
 use tonic::{Request, Response, Status};
 
 use crate::failure::{Failure, Result, TLS_HINT};
-use crate::input;
 use crate::port::{Port, with_port_offset};
 use crate::redis_url::RedisUrl;
 
@@ -35,8 +33,6 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(20);
 /// The maximum response size. A node cuts off a list at about 4 MiB plus one more element, which
 /// can be up to 16 MiB.
 const RESPONSE_BYTES_MAX: usize = 64 << 20;
-/// The maximum size of a password file. A password itself is at most 4 KiB.
-const PASSWORD_FILE_BYTES_MAX: usize = 64 << 10;
 
 /// The environment variable that holds the path of a node's password file. The CLI uses it when it
 /// runs in a node's pod.
@@ -276,10 +272,8 @@ fn password(target: &Target, variable: impl Fn(&str) -> Option<String>) -> Resul
 pub(crate) fn read_password_file(path: &Path) -> Result<String> {
     let name = path.display();
     let wrong = |words: &str| Failure::Invalid(format!("cannot use {name} as a password: {words}"));
-    let read =
-        |file| input::read_at_most(input::text(file), PASSWORD_FILE_BYTES_MAX, "a password file");
-    let bytes = fs::File::open(path).and_then(read).map_err(|error| wrong(&error.to_string()))?;
-    match String::from_utf8_lossy(&bytes).trim() {
+    let text = flin_text::read_file(path).map_err(|error| wrong(&error.to_string()))?;
+    match text.trim() {
         "" => Err(wrong("it is empty")),
         password if is_printable_ascii(password) => Ok(password.to_owned()),
         _ => Err(wrong("it holds a character that is not visible ASCII")),
@@ -303,6 +297,8 @@ fn header(user: Option<&str>, password: &str) -> MetadataValue<Ascii> {
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
     use super::*;
 
     impl Target {

@@ -7,7 +7,6 @@ use std::os::fd::AsFd as _;
 use std::path::PathBuf;
 
 use bytes::Bytes;
-use encoding_rs_io::DecodeReaderBytesBuilder;
 
 use crate::failure::{Failure, Result};
 use crate::units;
@@ -49,7 +48,7 @@ impl Source {
     /// Returns [`Failure::Input`] if the source cannot be read or is larger than
     /// [`VALUE_BYTES_MAX`].
     pub(crate) fn read_value(&self) -> Result<Bytes> {
-        let bytes = read_at_most(self.open()?, VALUE_BYTES_MAX, "a value");
+        let bytes = read_at_most(self.open()?, VALUE_BYTES_MAX);
         bytes.map(Bytes::from).map_err(|error| self.failure(error))
     }
 
@@ -64,25 +63,18 @@ impl Source {
 /// Reads `input` to the end, but stops as soon as it exceeds `bytes_max`.
 ///
 /// # Errors
-/// Returns any read error. If the input is too large, returns an error that names `what` and its
-/// limit.
-pub(crate) fn read_at_most(input: impl Read, bytes_max: usize, what: &str) -> io::Result<Vec<u8>> {
+/// Returns any read error. If the input is too large, returns an error that names the limit.
+fn read_at_most(input: impl Read, bytes_max: usize) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     if input.take(bytes_max as u64 + 1).read_to_end(&mut bytes)? > bytes_max {
         let limit = units::bytes(bytes_max as u64);
-        return Err(io::Error::other(format!("it is too large for {what}: the limit is {limit}")));
+        return Err(io::Error::other(format!("it is too large for a value: the limit is {limit}")));
     }
     Ok(bytes)
 }
 
-/// Decodes text saved by an editor or shell to UTF-8. A byte order mark is used to detect UTF-16,
-/// and is then removed.
-pub(crate) fn text(input: impl Read) -> impl Read {
-    DecodeReaderBytesBuilder::new().utf8_passthru(true).strip_bom(true).build(input)
-}
-
-/// An iterator over the non-blank lines of input that is decoded with [`text`], without their line
-/// endings. A line longer than [`LINE_BYTES_MAX`] is an error.
+/// An iterator over the non-blank lines of a text, without their line endings. A line longer than
+/// [`LINE_BYTES_MAX`] is an error.
 pub(crate) struct Lines<'a> {
     input: BufReader<Box<dyn Read + 'a>>,
     number: u64,
@@ -90,7 +82,10 @@ pub(crate) struct Lines<'a> {
 
 impl<'a> Lines<'a> {
     pub(crate) fn new(input: impl Read + 'a) -> Self {
-        Self { input: BufReader::with_capacity(BUFFER_BYTES, Box::new(text(input))), number: 0 }
+        Self {
+            input: BufReader::with_capacity(BUFFER_BYTES, Box::new(flin_text::decode(input))),
+            number: 0,
+        }
     }
 
     /// Returns whether the next line is already buffered.
@@ -160,8 +155,8 @@ mod tests {
 
     #[test]
     fn endless_input_is_rejected_with_the_limit() {
-        assert_eq!(read_at_most(&b"abcd"[..], 4, "a value").unwrap(), b"abcd");
-        let error = read_at_most(io::repeat(0), 4, "a value").unwrap_err();
+        assert_eq!(read_at_most(&b"abcd"[..], 4).unwrap(), b"abcd");
+        let error = read_at_most(io::repeat(0), 4).unwrap_err();
         assert_eq!(error.to_string(), "it is too large for a value: the limit is 4 B");
     }
 

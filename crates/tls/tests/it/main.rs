@@ -57,12 +57,11 @@ fn keys_use_the_curve_with_cheap_handshakes() {
 fn unusable_file_is_reported_and_changes_nothing() {
     let good = issue(valid_for(DAY));
     let other = issue(valid_for(DAY));
-    let utf16 = format!("\u{feff}{}", good.ca).encode_utf16().flat_map(u16::to_le_bytes).collect();
     let cases: [(&str, Vec<u8>, &str); 8] = [
         (KEY_FILE, other.key.into(), "tls.key must be the key of"),
         (KEY_FILE, Vec::new(), "tls.key must hold a private key"),
         (CA_FILE, other.ca.into(), "must be issued by a CA in ca.crt"),
-        (CA_FILE, utf16, "ca.crt is not UTF-8"),
+        (CA_FILE, vec![0x30, 0x82, 0x01], "ca.crt is not text; convert DER to PEM"),
         (CA_FILE, vec![b'x'; 2 << 20], "larger than 1 MiB"),
         (CERTIFICATE_FILE, good.certificate[..200].into(), "tls.crt must hold certificates"),
         (MODE_FILE, "on".into(), "must be off, optional, internal or required"),
@@ -80,7 +79,7 @@ fn unusable_file_is_reported_and_changes_nothing() {
 }
 
 #[test]
-fn files_may_have_crlf_and_a_byte_order_mark() {
+fn files_may_have_crlf_and_a_byte_order_mark_or_be_utf16() {
     let (directory, tls) = load(&issue(valid_for(DAY)), Mode::Optional);
     assert!(!tls.reload().unwrap());
     for name in [CERTIFICATE_FILE, KEY_FILE, CA_FILE, MODE_FILE] {
@@ -89,6 +88,15 @@ fn files_may_have_crlf_and_a_byte_order_mark() {
         fs::write(path, format!("\u{feff}{text}\r\n")).unwrap();
     }
     assert!(tls.reload().unwrap());
+
+    // The same text in UTF-16 is no change.
+    for name in [CERTIFICATE_FILE, KEY_FILE, CA_FILE, MODE_FILE] {
+        let path = directory.path().join(name);
+        let text = fs::read_to_string(&path).unwrap();
+        fs::write(path, text.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<_>>())
+            .unwrap();
+    }
+    assert!(!tls.reload().unwrap());
 }
 
 #[test]

@@ -13,8 +13,7 @@ use flin_groups::routing::router::Router;
 use flin_meta::{Change, ClusterState, Genesis, GenesisMember};
 use flin_storage::ids::{ClusterId, FeatureLevel, GroupId, NodeId};
 use serde::Deserialize;
-use tokio::fs::File;
-use tokio::io::AsyncReadExt;
+use tokio::task::spawn_blocking;
 use tracing::{info, warn};
 use xxhash_rust::xxh3::xxh3_128;
 
@@ -24,8 +23,6 @@ use crate::settings::Settings;
 
 /// How often the file is read and a failed update is retried.
 const INTERVAL: Duration = Duration::from_secs(1);
-/// The maximum number of bytes read from the file. A file with 1,000 members needs less than this.
-const FILE_BYTES_MAX: u64 = 1 << 20;
 
 /// The addresses and zone from this node's settings. Values that are not set are left unchanged in
 /// the cluster state.
@@ -71,13 +68,11 @@ impl AdvertisedMember {
 
     /// Returns the settings merged with the current contents of the advertise file.
     async fn with_file(mut self) -> io::Result<Self> {
-        let Some(path) = &self.file else { return Ok(self) };
-        let Some(file) = if_exists(File::open(path).await)? else { return Ok(self) };
-        let mut json = String::new();
-        file.take(FILE_BYTES_MAX).read_to_string(&mut json).await?;
+        let Some(path) = self.file.clone() else { return Ok(self) };
+        let read = spawn_blocking(move || flin_text::read_file(&path)).await?;
+        let Some(json) = if_exists(read)? else { return Ok(self) };
 
-        let mut entries: BTreeMap<String, FileEntry> =
-            serde_json::from_str(json.trim_start_matches('\u{feff}'))?;
+        let mut entries: BTreeMap<String, FileEntry> = serde_json::from_str(&json)?;
         let entry = entries.remove(&self.name).unwrap_or_default();
         self.client_address = entry.client_address.or(self.client_address);
         self.zone = self.zone.or(entry.zone);

@@ -1,7 +1,7 @@
 //! The command line options for `flin backup`.
 
 use std::num::NonZeroU64;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -16,12 +16,10 @@ use tokio::runtime::Handle;
 
 use crate::data::Data;
 use crate::failure::{Failure, Result};
-use crate::input::read_at_most;
 use crate::selection::{SelectionOptions, parse_database};
 use crate::units::{parse_bytes, parse_ms};
 
 const KEY_VARIABLE: &str = "FLIN_BACKUP_KEY";
-const KEY_FILE_BYTES_MAX: usize = 4_096;
 /// The lowest allowed rate limit. At a lower rate, the pause between two page reads would be long
 /// enough for the nodes to close the snapshot.
 const RATE_MIN: u64 = 1 << 20;
@@ -303,18 +301,14 @@ impl Options {
     /// Reads the passphrase from the key file or the environment. An empty variable is an error,
     /// because a user who sets the variable expects encryption.
     fn passphrase(&self) -> Result<Option<Passphrase>> {
-        let bytes = match (&self.key_file, std::env::var_os(KEY_VARIABLE)) {
-            (Some(path), _) => read_key_file(path)
+        let text = match (&self.key_file, std::env::var_os(KEY_VARIABLE)) {
+            (Some(path), _) => flin_text::read_file(path)
                 .map_err(|source| Failure::Input { name: path.display().to_string(), source })?,
-            (None, Some(value)) => value.into_encoded_bytes(),
+            (None, Some(value)) => value.into_string().unwrap_or_default(),
             (None, None) => return Ok(None),
         };
-        Ok(Some(Passphrase::new(str::from_utf8(&bytes).unwrap_or_default())?))
+        Ok(Some(Passphrase::new(&text)?))
     }
-}
-
-fn read_key_file(path: &Path) -> std::io::Result<Vec<u8>> {
-    read_at_most(std::fs::File::open(path)?, KEY_FILE_BYTES_MAX, "a key")
 }
 
 fn parse_name(text: &str) -> flin_backup::Result<String> {
