@@ -161,7 +161,8 @@ impl Candidate {
         };
         let spec = lease.spec.unwrap_or_default();
         if spec != self.observed {
-            (self.observed, self.observed_at) = (spec, Instant::now());
+            self.observed = spec;
+            self.observed_at = Instant::now();
         }
         Ok(lease.metadata.resource_version)
     }

@@ -233,7 +233,8 @@ impl Run {
 
             let current_size = size();
             if current_size != size_seen {
-                (size_seen, changed_at) = (current_size, Instant::now());
+                size_seen = current_size;
+                changed_at = Instant::now();
             }
 
             let over = |limit: Option<Duration>, since: Instant| {

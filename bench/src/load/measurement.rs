@@ -74,7 +74,8 @@ mod tests {
     #[test]
     fn load_has_the_figures_of_the_measured_time() {
         let mut measurements = Measurements { misses: 1, ..Measurements::default() };
-        (measurements.reads.answered, measurements.reads.in_time) = (3, 2);
+        measurements.reads.answered = 3;
+        measurements.reads.in_time = 2;
         measurements.reads.latency_ns.saturating_record(10_000_000);
         measurements.errors.insert("failed".into(), ErrorCount { count: 2, first: "no".into() });
 

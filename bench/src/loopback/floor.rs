@@ -169,7 +169,8 @@ impl Leader {
         let mut used = 0;
         let mut replies = 0;
         while let Some(rest) = skip_request(&client.input[used..]) {
-            (used, replies) = (client.input.len() - rest.len(), replies + 1);
+            used = client.input.len() - rest.len();
+            replies = replies + 1;
         }
 
         if replies > 0 {

@@ -233,7 +233,8 @@ impl Repository {
 
         read(&mut |page| {
             if snapshot.parts == 0 && part.state.is_empty() {
-                (snapshot, part.state) = (snapshot_from_record(partition, page.clone())?, page);
+                snapshot = snapshot_from_record(partition, page.clone())?;
+                part.state = page;
                 return Ok(());
             }
             self.progress.add_bytes(page.len())?;

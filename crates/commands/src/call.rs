@@ -31,7 +31,8 @@ impl Call {
 
     /// Executes the call. If the command fails, the error is returned as an ordinary reply.
     pub fn run(&self, tx: &mut Tx<'_, '_>) -> Result {
-        (tx.database, tx.shard) = (self.database, self.shard);
+        tx.database = self.database;
+        tx.shard = self.shard;
         let reply = tx.call(self.command, &self.arguments)?;
         tx.report.lookups.count(self.command, &reply);
         Ok(reply)

@@ -64,7 +64,8 @@ fn match_end(pattern: &[u8], text: &[u8]) -> Option<End> {
         // Backtrack, and let the most recent `*` consume one more byte.
         let (after_star, begun) = star?;
         star = Some((after_star, begun + 1));
-        (at, read) = (after_star, begun + 1);
+        at = after_star;
+        read = begun + 1;
     }
 }
 

@@ -201,7 +201,8 @@ impl PeerClock {
         let latest = latest.max(boot_time_ms);
         self.heard_ms = now_ms;
         if latest >= self.boot_time_ms || now_ms >= since_ms + LATE_REPORTS_MS {
-            (self.boot_time_ms, self.earlier) = (latest, None);
+            self.boot_time_ms = latest;
+            self.earlier = None;
         } else {
             self.earlier = Some((since_ms, latest));
         }

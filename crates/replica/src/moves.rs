@@ -341,7 +341,8 @@ mod tests {
             let mut status = leader(&configuration, &[]);
             let learner = status.peers.iter_mut().find(|peer| peer.replica == ReplicaId(7));
             let learner = learner.unwrap();
-            (learner.caught_up, learner.in_snapshot) = (caught_up, in_snapshot);
+            learner.caught_up = caught_up;
+            learner.in_snapshot = in_snapshot;
             assert_eq!(
                 next_move_step(&status, &configuration, OWN, Some(&job(7, 3))),
                 MoveStep::Wait

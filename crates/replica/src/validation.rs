@@ -166,7 +166,8 @@ fn check_append(inner: &eraftpb::Message) -> Result<(), StepError> {
         if !entry.context.is_empty() || entry.sync_log {
             return reject_as_impossible("an entry with fields that this version does not use");
         }
-        (index, term) = (entry.index, entry.term);
+        index = entry.index;
+        term = entry.term;
     }
     Ok(())
 }

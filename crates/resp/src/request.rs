@@ -258,7 +258,8 @@ impl RequestDecoder {
         self.check(Limit::Arguments, expected)
             .map_err(|error| self.reject(error, Remainder { bytes: 0, arguments: expected }))?;
 
-        (self.charged_bytes, self.payload_bytes) = (0, 0);
+        self.charged_bytes = 0;
+        self.payload_bytes = 0;
         self.charge(header.bytes)?;
 
         let done = Vec::with_capacity(expected.min(PREALLOCATED_ARGUMENTS_MAX));

@@ -90,6 +90,7 @@ fn params(
 ) -> Result<CertificateParams, Error> {
     let mut params = CertificateParams::new(names)?;
     params.distinguished_name.push(DnType::CommonName, common_name);
-    (params.not_before, params.not_after) = (valid.start.into(), valid.end.into());
+    params.not_before = valid.start.into();
+    params.not_after = valid.end.into();
     Ok(params)
 }

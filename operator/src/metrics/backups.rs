@@ -101,7 +101,8 @@ impl BackupCollector {
             let status = schedule.status.clone().unwrap_or_default();
             let labels = labels(&*schedule, &schedule.spec.cluster, Some(schedule.name_any()));
             let series = all.entry(labels).or_default();
-            (series.last, series.next) = (status.last_backup, status.next_schedule_time);
+            series.last = status.last_backup;
+            series.next = status.next_schedule_time;
             series.archived = status.archived_until;
             series.ready =
                 status.conditions.into_iter().find(|entry| entry.type_ == condition::READY);

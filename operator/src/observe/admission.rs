@@ -66,12 +66,14 @@ fn pod(set: &StatefulSet, ordinal: u32) -> KubePod {
     let template = set.spec.template.clone();
     let name = names::pod(&cluster, ordinal);
     let mut metadata = template.metadata.unwrap_or_default();
-    (metadata.name, metadata.namespace) = (Some(name.clone()), set.namespace());
+    metadata.name = Some(name.clone());
+    metadata.namespace = set.namespace();
     metadata.labels.get_or_insert_default().insert(names::LABEL_POD_NAME.to_owned(), name.clone());
     metadata.owner_references = set.owner_ref(&()).map(|owner| vec![owner]);
 
     let mut spec = template.spec.unwrap_or_default();
-    (spec.hostname, spec.subdomain) = (Some(name), set.spec.service_name.clone());
+    spec.hostname = Some(name);
+    spec.subdomain = set.spec.service_name.clone();
     let volume = claim_volume(&names::volume_claim(&cluster, ordinal));
     let claims = set.spec.volume_claim_templates.iter().flatten();
     let claims = claims.map(|claim| Volume { name: claim.name_any(), ..volume.clone() });

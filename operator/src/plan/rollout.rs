@@ -151,7 +151,8 @@ pub fn plan(input: &Input<'_>) -> Rollout {
 pub(super) fn hold(input: &Input<'_>, reason: &str) -> Rollout {
     let mut status = input.idle_status();
     if input.outdated().next().is_some() {
-        (status.phase, status.message) = (RolloutPhase::Rolling, Some(reason.to_owned()));
+        status.phase = RolloutPhase::Rolling;
+        status.message = Some(reason.to_owned());
     }
     Rollout { status, action: cancel_restart(input.prior, input.pods) }
 }

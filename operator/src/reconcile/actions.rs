@@ -110,7 +110,8 @@ fn apply_to_report(command: &AdminCommand, report: &mut Report) {
         }
         AdminCommand::SetRaftGroups(fixed) => {
             let groups = &mut report.raft_groups;
-            (groups.fixed, groups.uneven) = (*fixed, None);
+            groups.fixed = *fixed;
+            groups.uneven = None;
             // Without a fixed number, the target is unknown until the next report.
             groups.wanted = fixed.unwrap_or(groups.wanted);
             report.rebalance.handovers_left = groups.count.abs_diff(groups.wanted);

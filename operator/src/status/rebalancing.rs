@@ -97,8 +97,9 @@ mod tests {
     }
 
     fn set_remaining(rebalance: &mut Rebalance, replicas: u32, bytes: u64) {
-        (rebalance.balanced, rebalance.replicas_left, rebalance.bytes_left) =
-            (false, replicas, bytes);
+        rebalance.balanced = false;
+        rebalance.replicas_left = replicas;
+        rebalance.bytes_left = bytes;
     }
 
     #[test]

@@ -179,11 +179,13 @@ impl Input<'_> {
         if let Some(given) = self.given {
             state.certificate.clone_from(&given.certificate);
             state.key.clone_from(&given.key);
-            (state.names, state.authority) = (Vec::new(), None);
+            state.names = Vec::new();
+            state.authority = None;
         } else if let Some(StoredAuthority { certificate, key, .. }) = &state.authority {
             let valid = validity_period(self.now, CERTIFICATE_LIFETIME);
             let issued = Authority::from_pem(certificate, key)?.issue(self.names, valid)?;
-            (state.certificate, state.key) = (issued.certificate, issued.key);
+            state.certificate = issued.certificate;
+            state.key = issued.key;
             state.names = self.names.to_vec();
         }
         Ok(())

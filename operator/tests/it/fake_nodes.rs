@@ -101,7 +101,8 @@ fn take_effect(report: &mut Report, command: &AdminCommand) {
         }
         AdminCommand::SetRaftGroups(fixed) => {
             let groups = &mut report.raft_groups;
-            (groups.fixed, groups.wanted) = (*fixed, fixed.unwrap_or(1));
+            groups.fixed = *fixed;
+            groups.wanted = fixed.unwrap_or(1);
             report.rebalance.handovers_left = groups.count.abs_diff(groups.wanted);
             report.rebalance.balanced = report.rebalance.handovers_left == 0;
         }

@@ -252,7 +252,9 @@ async fn stalled_move_is_reported_once_with_its_cause() {
     let test = TestCluster::running().await;
     test.change_report(|report| {
         let now = &mut report.rebalance;
-        (now.balanced, now.moving, now.replicas_left) = (false, 1, 7);
+        now.balanced = false;
+        now.moving = 1;
+        now.replicas_left = 7;
         now.stalled = "no room".to_owned();
     });
     test.passes(3).await;

@@ -42,7 +42,8 @@ async fn group_count_is_set_once_and_the_cluster_is_ready_after_the_splits() {
     assert_eq!(test.condition(REBALANCING).message, message);
 
     test.change_report(|report| {
-        (report.raft_groups.count, report.rebalance.handovers_left) = (3, 0);
+        report.raft_groups.count = 3;
+        report.rebalance.handovers_left = 0;
     });
     test.moves_finish();
     test.passes(1).await;

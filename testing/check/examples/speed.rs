@@ -58,7 +58,8 @@ fn measure(name: &str, workload: &Workload) {
             let begin = Instant::now();
             let failures = check(&history, &limits).expect("a valid history");
             let took = begin.elapsed();
-            (sum, longest) = (sum + took, longest.max(took));
+            sum = sum + took;
+            longest = longest.max(took);
 
             let is = |kind| u64::from(failures.iter().any(|failure| failure.kind == kind));
             not += is(FailureKind::NotLinearizable);

@@ -231,7 +231,8 @@ impl Host {
     fn apply(&mut self, committed: Vec<Entry>) {
         for entry in committed {
             assert_eq!(entry.index, self.state.index.next(), "entries are applied in order, once");
-            (self.state.index, self.state.term) = (entry.index, entry.term);
+            self.state.index = entry.index;
+            self.state.term = entry.term;
             if entry.kind == EntryKind::Configuration {
                 let change = flin_replica::configuration_change(&entry.data);
                 let change = change.expect("no other entry is accepted");
@@ -316,7 +317,8 @@ fn any_message(input: &mut Input<'_>, status: &Status) -> RaftMessage {
             Some((number(input, last), number(input, term), any_configuration(input)));
     }
     if input.below(16) == 15 {
-        (message.commit_term, message.priority) = (input.number(), input.number());
+        message.commit_term = input.number();
+        message.priority = input.number();
         message.context = input.bytes(32).to_vec();
     }
     message

@@ -67,7 +67,8 @@ impl MachineClock {
         let now_us = self.time.now_us();
         let mut error = self.error.lock().expect(POISON);
         error.drifted_us = error.drifted_at(now_us);
-        (error.drift_ppm, error.drift_since_us) = (ppm, now_us);
+        error.drift_ppm = ppm;
+        error.drift_since_us = now_us;
     }
 
     /// Records a suspension, during which the monotonic clock does not advance.

@@ -228,8 +228,12 @@ impl Machine {
     pub fn replace_disk(&mut self, disk_id: u64) {
         self.disk = MemoryDisk::new();
         self.engine = MemoryEngine::new();
-        (self.disk_id, self.identity, self.cached_state) = (disk_id, None, None);
-        (self.log_damaged, self.disk_faulty, self.disk_full) = (false, false, false);
+        self.disk_id = disk_id;
+        self.identity = None;
+        self.cached_state = None;
+        self.log_damaged = false;
+        self.disk_faulty = false;
+        self.disk_full = false;
         self.format = FeatureLevel::FIRST;
         self.disk_unreadable = false;
         self.log_before_damage.clear();

@@ -75,7 +75,8 @@ fn plan(bug: Bug, seed: u64) -> Plan {
         Bug::ConfirmInAnyTerm => {
             let stalls = [Fault::SlowDisk(4_000), Fault::Suspend(3_000)];
             for (planned, stall) in plan.faults.iter_mut().zip(stalls.into_iter().cycle()) {
-                (planned.fault, planned.role) = (stall, Role::Leader);
+                planned.fault = stall;
+                planned.role = Role::Leader;
             }
             Plan { lease_reads: false, ..plan }
         }
@@ -226,7 +227,8 @@ fn pause_that_stops_all_clocks_breaks_leases_but_not_the_default_reads() {
             continue;
         }
         for planned in &mut plan.faults {
-            (planned.fault, planned.role) = (Fault::Suspend(3_000), Role::Leader);
+            planned.fault = Fault::Suspend(3_000);
+            planned.role = Role::Leader;
         }
 
         let violations = run(&Plan { lease_reads: true, ..plan.clone() }, false).violations;

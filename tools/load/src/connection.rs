@@ -80,8 +80,8 @@ impl Connection {
         let stream = TcpStream::connect(workload.topology.address(self.server));
         match stream.and_then(|stream| Socket::new(stream, registry, self.token)) {
             Ok(socket) => {
-                (self.socket, self.since_ns) =
-                    (Some((socket, State::Connecting)), workload.now_ns());
+                self.socket = Some((socket, State::Connecting));
+                self.since_ns = workload.now_ns();
             }
             Err(error) => self.disconnect(&error.into(), workload),
         }
@@ -197,7 +197,8 @@ impl Connection {
             workload.fail_request(request, error.kind, &text);
         }
         workload.topology_is_stale = true;
-        (self.socket, self.since_ns) = (None, workload.now_ns());
+        self.socket = None;
+        self.since_ns = workload.now_ns();
     }
 }
 

@@ -91,7 +91,9 @@ impl<'a> Workload<'a> {
             // The requests are divided among the threads round-robin.
             End::Requests(count) => (u64::MAX, count.saturating_sub(thread).div_ceil(threads)),
         };
-        (self.stage, self.sent_ns, self.answered_ns) = (stage, now_ns, now_ns);
+        self.stage = stage;
+        self.sent_ns = now_ns;
+        self.answered_ns = now_ns;
         self.measurements = Measurements::default();
         self.keys.clear();
         now_ns

@@ -71,7 +71,8 @@ impl<'a> Log<'a> {
             }
             for write in &writes {
                 if let Write::Restore { write: RestoreWrite::Begin { index_offset }, .. } = write {
-                    (offset, has_restore) = (offset.max(*index_offset), true);
+                    offset = offset.max(*index_offset);
+                    has_restore = true;
                 }
             }
 

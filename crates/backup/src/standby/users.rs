@@ -52,7 +52,8 @@ impl UserMirror {
             }
         }
 
-        (self.mirrored, self.refused) = (Some(wanted.clone()), refused);
+        self.mirrored = Some(wanted.clone());
+        self.refused = refused;
         Ok(())
     }
 

@@ -118,8 +118,8 @@ impl Cluster {
 
     pub fn set_levels(&self, reported: u32, entry_level: u32) {
         let mut state = self.lock();
-        (state.feature_level, state.entry_level) =
-            (FeatureLevel(reported), FeatureLevel(entry_level));
+        state.feature_level = FeatureLevel(reported);
+        state.entry_level = FeatureLevel(entry_level);
     }
 
     /// Returns the rules that were last applied to `default`, if any.

@@ -82,13 +82,16 @@ impl BufferedKey {
     pub fn begin_use(&mut self, index: LogIndex) -> bool {
         let is_first = self.used_by != index;
         if is_first {
-            (self.used_by, self.changed_by_entry) = (index, false);
+            self.used_by = index;
+            self.changed_by_entry = false;
         }
         is_first
     }
 
     fn note_change(&mut self) {
-        (self.changed, self.changed_by_entry, self.without_value) = (true, true, false);
+        self.changed = true;
+        self.changed_by_entry = true;
+        self.without_value = false;
     }
 
     pub fn value_bytes(&self) -> usize {

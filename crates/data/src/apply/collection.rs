@@ -108,7 +108,9 @@ impl Collection<'_> {
     /// Switches the collection to the block layout, and stores the blocks' `metadata` in its
     /// record.
     pub fn set_blocks(&mut self, metadata: impl Into<Bytes>) {
-        (self.layout, self.metadata, self.is_changed) = (Layout::Blocks, metadata.into(), true);
+        self.layout = Layout::Blocks;
+        self.metadata = metadata.into();
+        self.is_changed = true;
     }
 
     /// Removes all elements one by one, and returns them.

@@ -58,7 +58,8 @@ impl Ledger {
     /// Begins a command in a partition that contains `keys` keys.
     pub fn begin_command(&mut self, level: FeatureLevel, index: LogIndex, keys: u64) {
         self.version = (level >= FeatureLevel::THIRD).then_some(index.0 << WRITE_BITS);
-        (self.level, self.namespaces) = (level, (index, 0));
+        self.level = level;
+        self.namespaces = (index, 0);
         self.earlier_removals = self.removals.hashes().len();
         self.deleted_streams = DeletedStreams::default();
         if !self.tracks_size() {

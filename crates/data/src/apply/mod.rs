@@ -253,7 +253,8 @@ impl ApplyContext<'_> {
     }
 
     fn end_entry(&mut self, index: LogIndex, term: Term) {
-        (self.state.applied, self.state.applied_term) = (index, term);
+        self.state.applied = index;
+        self.state.applied_term = term;
         self.buffer.save_key_counts(self.state);
     }
 

@@ -77,9 +77,11 @@ pub(super) fn split(slots: &[u8], height: u8) -> Result<Vec<(&[u8], u64)>> {
         };
         if end > start && (end - start >= target || next - start > limit) {
             nodes.push((&slots[start..end], count));
-            (start, count) = (end, 0);
+            start = end;
+            count = 0;
         }
-        (end, count) = (next, count + values);
+        end = next;
+        count = count + values;
     }
 
     nodes.extend((end > start).then_some((&slots[start..], count)));

@@ -182,7 +182,8 @@ impl ListTree<Collection<'_>> {
                 let node = self.take(child)?;
                 middle.extend(self.replace_in(&node, below, own, std::mem::take(&mut new))?);
             }
-            (changed.end, start) = (changed.end + CHILD_BYTES, end);
+            changed.end = changed.end + CHILD_BYTES;
+            start = end;
         }
 
         middle.extend_from_slice(new);

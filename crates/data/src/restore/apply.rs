@@ -53,7 +53,8 @@ pub(crate) fn abandon(context: &mut ApplyContext<'_>) {
     if restore.is_running {
         context.buffer.flush_with_orphans();
     }
-    (restore.id, restore.is_running) = (0, false);
+    restore.id = 0;
+    restore.is_running = false;
 }
 
 fn status(context: &ApplyContext<'_>, id: u64) -> RestoreStatus {

@@ -102,7 +102,8 @@ impl<E: Elements> Tree<E> {
         let mut first = 0;
         while !node.is_leaf() {
             let (slot, within) = node.locate(rank - first);
-            (node, first) = (self.child(&node, slot)?, rank - within);
+            node = self.child(&node, slot)?;
+            first = rank - within;
         }
         let ranks = first..first + node.count();
         Ok((node, ranks))
@@ -192,7 +193,8 @@ impl Tree<Collection<'_>> {
         } else if !root.is_leaf() && root.slot_count() == 1 {
             root = self.take_child(&root, 0)?;
         }
-        (self.root, self.is_changed) = (root, true);
+        self.root = root;
+        self.is_changed = true;
         Ok(result)
     }
 
@@ -247,7 +249,8 @@ impl Tree<Collection<'_>> {
 
     fn set_node(&mut self, id: u64, node: Option<Rc<Node>>) {
         let cached = self.cache.get_mut().entry(id).or_default();
-        (cached.node, cached.is_dirty) = (node, true);
+        cached.node = node;
+        cached.is_dirty = true;
     }
 
     fn new_id(&mut self) -> u64 {

@@ -134,7 +134,8 @@ impl ChunkedString<'_> {
                 Some(old) => self.chunks.replace(element, old.len(), chunk.into()),
                 None => self.chunks.insert_new(element, chunk.into()),
             }
-            (offset, rest) = (offset + part.len(), after);
+            offset = offset + part.len();
+            rest = after;
         }
         Ok(())
     }

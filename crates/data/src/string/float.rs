@@ -68,7 +68,8 @@ fn format_shifted_left(significand: u64, shift: u32) -> String {
         let mut carry = 0;
         for limb in &mut limbs {
             let product = *limb * factor + carry;
-            (*limb, carry) = (product % BASE, product / BASE);
+            *limb = product % BASE;
+            carry = product / BASE;
         }
         while carry > 0 {
             limbs.push(carry % BASE);

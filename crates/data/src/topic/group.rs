@@ -180,7 +180,8 @@ impl TopicGroup {
         for shard in self.shards.iter_mut().filter(|shard| shard.owner.is_none()) {
             let fewest = active.iter().copied().min_by_key(|member| counts[*member]);
             let Some((owner, generation)) = fewest.zip(new_generation()) else { return };
-            (shard.owner, shard.generation) = (Some(owner), generation);
+            shard.owner = Some(owner);
+            shard.generation = generation;
             counts[owner] += 1;
         }
     }

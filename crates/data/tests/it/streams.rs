@@ -69,7 +69,8 @@ impl Model {
                 if id <= self.last {
                     return Refusal::EntryIdTooSmall.into();
                 }
-                (self.is_there, self.last) = (true, id);
+                self.is_there = true;
+                self.last = id;
                 self.entries.insert(id, fields.clone());
                 if let Some(trim) = trim {
                     self.trim(trim);
@@ -252,7 +253,8 @@ impl Model {
                     .filter(|(id, p)| p.consumer == consumer && *id > after);
                 let again = own.take(count_limit(*count)).map(|(id, pending)| {
                     if entries.contains_key(id) {
-                        (pending.delivered_ms, pending.deliveries) = (now, pending.deliveries + 1);
+                        pending.delivered_ms = now;
+                        pending.deliveries = pending.deliveries + 1;
                     }
                     message_reply(*id, entries.get(id))
                 });

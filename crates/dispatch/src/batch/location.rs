@@ -47,7 +47,8 @@ impl Location {
             let group = topology.group_of(partition);
 
             if location.keys == 0 {
-                (location.slot, location.partition) = (Some(slot), Some(partition));
+                location.slot = Some(slot);
+                location.partition = Some(partition);
                 location.group = group;
             }
 

@@ -100,7 +100,8 @@ impl Keyspace<'_> {
             // meantime, so refresh the shard count.
             shards = self.queue_shards(queue).await.unwrap_or(shards);
             let slice_max = if shards > 1 { MULTI_SHARD_WAIT } else { Duration::MAX };
-            (among, slice) = (0..shards, deadline.next_slice().min(slice_max));
+            among = 0..shards;
+            slice = deadline.next_slice().min(slice_max);
         }
     }
 

@@ -150,7 +150,8 @@ impl EntryLocations {
 
         let mut all: VecDeque<_> = std::mem::take(&mut self.replayed).into_values().collect();
         all.append(&mut self.appended);
-        (self.checkpointed, self.appended) = (0, all);
+        self.checkpointed = 0;
+        self.appended = all;
         Ok(())
     }
 

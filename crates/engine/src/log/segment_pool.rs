@@ -457,7 +457,9 @@ mod tests {
         let retired = segments.collect();
 
         let mut state = pool.shared.state();
-        (state.retired, state.free_bytes_max, state.closed) = (retired, 2 * USUAL, closed);
+        state.retired = retired;
+        state.free_bytes_max = 2 * USUAL;
+        state.closed = closed;
         pool.shared.due(&state)
     }
 

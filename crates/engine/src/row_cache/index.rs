@@ -247,7 +247,8 @@ impl Index {
                 slot.was_read |= slot.position.is_none() && !is_user_record(version.row.key());
 
                 let position = place(Some(slot));
-                (slot.position, slot.version) = (Some(position), version);
+                slot.position = Some(position);
+                slot.version = version;
                 position
             }
             Entry::Vacant(entry) => {
@@ -307,7 +308,8 @@ impl Index {
             match slots.find_entry(hash.0, is_flushed) {
                 Ok(entry) if entry.get().is_retained_when_clean(available_bytes) => {
                     let slot = entry.into_mut();
-                    (slot.position, slot.is_released) = (None, false);
+                    slot.position = None;
+                    slot.is_released = false;
                     *clean_bytes += slot.clean_bytes();
                 }
                 Ok(entry) => drop(entry.remove()),
@@ -324,7 +326,8 @@ impl Index {
         if let Some(slot) =
             self.shard(hash).slots.find_mut(hash.0, |slot| slot.matches_key(hash, key))
         {
-            (slot.was_read, slot.is_released) = (false, slot.position.is_some());
+            slot.was_read = false;
+            slot.is_released = slot.position.is_some();
         }
     }
 

@@ -339,7 +339,8 @@ impl<E: Engine> Shared<E> {
         match &written {
             Ok(()) => {
                 let mut dirty = self.dirty_mut();
-                (dirty.sealed, dirty.spare) = (None, spare);
+                dirty.sealed = None;
+                dirty.spare = spare;
             }
             Err(error) => _ = self.failure.set(format!("{error}: {}", error.source)),
         }

@@ -132,13 +132,15 @@ impl Model {
             LogEdit::Reset { group, index, term } => {
                 let group = self.group(group);
                 group.entries.clear();
-                (group.base, group.base_term) = (*index, *term);
+                group.base = *index;
+                group.base_term = *term;
             }
             LogEdit::Remove { group, replica } => {
                 let group = self.group(group);
                 group.record = GroupRecord::Removed(*replica);
                 group.entries.clear();
-                (group.base, group.base_term) = (LogIndex(0), Term(0));
+                group.base = LogIndex(0);
+                group.base_term = Term(0);
                 group.hard_state = HardState::default();
             }
         }

@@ -252,7 +252,8 @@ impl StateMachine {
             }
 
             effects.add_rows(own.batch);
-            (self.state.applied, self.state.applied_term) = (own.index, own.term);
+            self.state.applied = own.index;
+            self.state.applied_term = own.term;
         }
 
         // Save each changed partition's record once, however many entries changed it.

@@ -130,7 +130,8 @@ impl Eviction {
         (entry, is_first): (&mut OpenEntry<'_>, bool),
     ) -> Result<EvictionOutcome> {
         let awaits_commit = mem::take(&mut self.awaits_commit) && !is_first;
-        (self.is_due, self.is_full) = (false, false);
+        self.is_due = false;
+        self.is_full = false;
 
         let budget = self.budget.filter(|(_, partitions)| *partitions == machine.partitions.len());
         let Some((Budget { target_bytes, bytes_max }, _)) = budget else {
@@ -157,10 +158,8 @@ impl Eviction {
                 self.evict(executor, search, (entry, is_first), &mut bytes, target_bytes)?
             }
         };
-        (self.is_due, self.awaits_commit) = (
-            evicted == EvictionOutcome::LimitReached,
-            evicted == EvictionOutcome::WaitingForCommit,
-        );
+        self.is_due = evicted == EvictionOutcome::LimitReached;
+        self.awaits_commit = evicted == EvictionOutcome::WaitingForCommit;
 
         // Hold requests back if eviction is making progress but has not caught up with them.
         if evicted == EvictionOutcome::LimitReached && turn_bytes < bytes && bytes < bytes_before {
@@ -227,7 +226,8 @@ impl Eviction {
                 executor.metrics.keys_evicted.inc_by(before.0 - after.0);
                 *bytes = (*bytes + self.bytes_of(partition, after))
                     .saturating_sub(self.bytes_of(partition, before));
-                (tried, is_fruitless) = (tried + 1, is_fruitless && before == after);
+                tried = tried + 1;
+                is_fruitless = is_fruitless && before == after;
                 continue;
             }
 
@@ -242,7 +242,8 @@ impl Eviction {
                     EvictionOutcome::WaitingForCommit
                 });
             }
-            (samples, is_fruitless) = (samples + 1, !self.candidates.is_empty());
+            samples = samples + 1;
+            is_fruitless = !self.candidates.is_empty();
         }
         Ok(EvictionOutcome::Enough)
     }

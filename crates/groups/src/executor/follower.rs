@@ -90,7 +90,8 @@ impl Follower<'_> {
 
     fn apply_entry(&mut self, run: &mut Apply<'_>, entry: Committed<Logged>) -> Result<()> {
         let Committed { index, term, content } = entry;
-        (self.state.applied, self.state.applied_term) = (index, term);
+        self.state.applied = index;
+        self.state.applied_term = term;
         let content = match content {
             Content::Command(Logged::Envelope(envelope)) => {
                 return self.apply_sections(run, &envelope);

@@ -89,8 +89,10 @@ impl Executor {
         let machine = self.groups.get_mut(&group).expect("the group was looked up above");
         let mut batch = WriteBatch::default();
         let frozen = machine.change_owners(&ownership, gained.clone(), &mut batch);
-        (machine.state.applied, machine.state.applied_term) = (index, term);
-        (machine.state.ownership, machine.state.is_separate) = (ownership.clone(), true);
+        machine.state.applied = index;
+        machine.state.applied_term = term;
+        machine.state.ownership = ownership.clone();
+        machine.state.is_separate = true;
         machine.state.save(group, &mut batch);
 
         // Stop serving frozen partitions before the write, and serve gained ones only after it.

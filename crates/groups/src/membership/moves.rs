@@ -40,7 +40,8 @@ impl Worker {
         let is_moving = job.is_some() || hosted.configuration.is_joint();
         let is_idle = !is_moving && hosted.configuration.learners.is_empty();
         if is_idle || !hosted.is_leader() {
-            (hosted.job, hosted.leadership_check) = (None, None);
+            hosted.job = None;
+            hosted.leadership_check = None;
             return;
         }
 
@@ -57,7 +58,8 @@ impl Worker {
             return;
         }
 
-        (hosted.job, hosted.leadership_check) = (report(false, false), None);
+        hosted.job = report(false, false);
+        hosted.leadership_check = None;
         match step {
             MoveStep::Wait | MoveStep::Finished { .. } => {}
             MoveStep::Propose(change) => match hosted.replica.propose_configuration(&change) {

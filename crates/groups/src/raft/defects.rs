@@ -21,7 +21,8 @@ impl Worker {
         let defects = &self.deps.cluster_view.defects;
         defects.change(|own| {
             log_clock_change(own.clock_skew_ms, clock_skew_ms);
-            (own.clock_skew_ms, own.time_ahead_ms) = (clock_skew_ms, time_ahead_ms);
+            own.clock_skew_ms = clock_skew_ms;
+            own.time_ahead_ms = time_ahead_ms;
         });
 
         let own = defects.own();

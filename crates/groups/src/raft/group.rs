@@ -269,7 +269,8 @@ impl RaftGroup {
 
     /// Records that the state machine has applied a handover step or a snapshot at `index`.
     pub(crate) fn set_ownership(&mut self, index: LogIndex, ownership: Ownership) {
-        (self.ownership, self.ownership_index) = (ownership, index);
+        self.ownership = ownership;
+        self.ownership_index = index;
         if !is_active(Bug::ConfirmBeforeSync) {
             self.replica.persist_commit(index);
         }

@@ -89,7 +89,8 @@ impl RaftGroup {
                     (executed_as, permit.term),
                     "an entry must get the index and the term that it was executed for"
                 );
-                (permit.after, self.uncommitted) = (last, Some(last));
+                permit.after = last;
+                self.uncommitted = Some(last);
                 None
             }
             _ => self.revoke_permit(),

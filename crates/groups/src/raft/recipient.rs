@@ -80,8 +80,8 @@ impl Recipient {
             let why = "it needs another snapshot although the last one arrived";
             self.last_error = Some(why.to_owned());
         }
-        (self.attempt, self.matched) =
-            (Attempt::Due { message, at_ms: now_ms + delay_ms }, matched);
+        self.attempt = Attempt::Due { message, at_ms: now_ms + delay_ms };
+        self.matched = matched;
     }
 
     /// Starts the scheduled transfer if it is due.
@@ -133,7 +133,8 @@ impl Recipient {
 
     /// Ends the transfer, cancelling it if it is still running.
     pub(super) fn end(&mut self, error: Option<String>) {
-        (self.attempt, self.last_error) = (Attempt::None, error);
+        self.attempt = Attempt::None;
+        self.last_error = error;
     }
 
     /// Checks for progress since the last call. `peer` is `None` until the follower is a member.

@@ -326,7 +326,9 @@ impl Worker {
 
     fn on_role_change(&mut self, group: GroupId, change: RoleChange) {
         let Some(hosted) = self.groups.get_mut(&group) else { return };
-        (hosted.job, hosted.leadership_check, hosted.proposed_step) = (None, None, LogIndex(0));
+        hosted.job = None;
+        hosted.leadership_check = None;
+        hosted.proposed_step = LogIndex(0);
         // Raft drops the read index requests from its previous role without answering them.
         hosted.expire_reads(u64::MAX);
         hosted.quorum_proofs.clear();

@@ -144,7 +144,8 @@ impl Disk {
     fn start_reader(self: &Arc<Self>) {
         let mut readers = lock(&self.readers);
         if !readers.loads.is_empty() && !readers.is_starting && readers.running < READERS {
-            (readers.running, readers.is_starting) = (readers.running + 1, true);
+            readers.running = readers.running + 1;
+            readers.is_starting = true;
             drop(readers);
             let disk = self.clone();
             spawn_blocking(move || disk.run_reader());

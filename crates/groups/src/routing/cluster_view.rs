@@ -162,7 +162,8 @@ impl ClusterView {
             return;
         }
 
-        (known.term, known.leader) = (term, leader);
+        known.term = term;
+        known.leader = leader;
         drop(observed);
         self.refresh_topology();
     }

@@ -290,7 +290,8 @@ mod tests {
     fn connection_identifies_its_transfer() {
         let mut head = frames(1).remove(0);
         let Some(Frame::Head(fields)) = &mut head.frame else { panic!("a head") };
-        (fields.transfer, fields.resumed) = (7, true);
+        fields.transfer = 7;
+        fields.resumed = true;
         let opening = read_handshake(NodeId(1), Some(head)).unwrap();
         assert_eq!(opening, Handshake { identity: identity(), resumed: true, disk_bytes: 0 });
         assert!(matches!(read_handshake(NodeId(1), None), Err(StageError::NoHead)));

@@ -84,7 +84,8 @@ fn node_creates_a_new_replica_of_a_group_after_it_has_removed_the_old_one() {
     }
     let add = Some(Placement { replica: here, node: NodeId(1) });
     after.jobs = BTreeMap::from([(GROUP, MoveJob { id: 1, add, remove: None, undo: false })]);
-    (after.next_replica_id, after.next_job_id) = (ReplicaId(22), 2);
+    after.next_replica_id = ReplicaId(22);
+    after.next_job_id = 2;
     after.revision += 1;
     node.send(Input::Cluster(after.into()));
     node.turn();

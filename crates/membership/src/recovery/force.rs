@@ -136,7 +136,8 @@ fn mark_partitions(
         let Some(mut record) = PartitionState::load(engine, partition)? else { continue };
         match record.owner {
             Owner::FirstGroup(_) if partition.first_group() == group => {
-                (record.applied, record.applied_term) = (state.applied, state.applied_term);
+                record.applied = state.applied;
+                record.applied_term = state.applied_term;
                 record.owner = Owner::FirstGroup(state.configuration.clone());
             }
             Owner::Listed { .. } if state.ownership.partitions.contains(&partition) => {

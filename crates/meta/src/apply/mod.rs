@@ -32,7 +32,8 @@ pub fn apply_cluster(
 ) -> Vec<Result<()>> {
     let revision = cluster.as_ref().map(|cluster| cluster.revision);
     let apply = |entry: &Committed<Change>| {
-        (state.applied, state.applied_term) = (entry.index, entry.term);
+        state.applied = entry.index;
+        state.applied_term = entry.term;
         match &entry.content {
             Content::Nothing => {}
             Content::Command(change) => apply_change(cluster, change)?,

@@ -95,7 +95,8 @@ impl<'a, S: ValueSource> ValueReader<'a, S> {
                 return Err(S::unreadable("ERR the list changed while it was read".to_owned()));
             }
 
-            (start, last) = (start + page.len() - overlap, page.last().cloned());
+            start = start + page.len() - overlap;
+            last = page.last().cloned();
             let mut items = page.into_iter().skip(overlap);
             items.try_for_each(|item| self.source.emit(Element::Item(item)))?;
             if start < end {

@@ -64,7 +64,10 @@ impl<F: Write + Seek> FileWriter<F> {
     /// file cannot represent. Properties, empty keys and unsupported keys are omitted.
     pub fn write(&mut self, event: Event) -> io::Result<Option<Loss>> {
         match event {
-            Event::Key(key) => (self.key, self.is_discarded) = (key, false),
+            Event::Key(key) => {
+                self.key = key;
+                self.is_discarded = false;
+            }
             Event::Element(element) if !self.is_discarded => return self.push(element),
             Event::EndOfKey if !self.value.is_empty() => self.finish_key()?,
             Event::EndOfKey | Event::Unsupported(_) => self.discard_key()?,
@@ -118,7 +121,8 @@ impl<F: Write + Seek> FileWriter<F> {
     }
 
     fn discard_key(&mut self) -> io::Result<()> {
-        (self.value, self.is_discarded) = (ValueEncoder::new(self.flavor), true);
+        self.value = ValueEncoder::new(self.flavor);
+        self.is_discarded = true;
         match self.partial.take() {
             Some((offset, _)) => self.file.seek(SeekFrom::Start(offset)).map(drop),
             None => Ok(()),

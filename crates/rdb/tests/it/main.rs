@@ -68,7 +68,10 @@ fn commands(file: &[u8]) -> Vec<String> {
     let mut lines = Vec::new();
     for event in read(file).unwrap() {
         match event {
-            Event::Key(next) => (writer, key) = (ValueWriter::new(next.name.clone()), next),
+            Event::Key(next) => {
+                writer = ValueWriter::new(next.name.clone());
+                key = next;
+            }
             Event::Element(element) => writer.push(element),
             _ => lines.extend(writer.take().iter().map(|request| {
                 let expiry = key.expiry_ms.map(|ms| format!(" until {ms}")).unwrap_or_default();

@@ -73,7 +73,8 @@ fn any_message() -> impl Strategy<Value = eraftpb::Message> {
         if is_consecutive {
             // Consecutive entries pass more of the checks than random ones.
             for (entry, place) in entries.iter_mut().zip(1..) {
-                (entry.index, entry.term) = (index.wrapping_add(place), term);
+                entry.index = index.wrapping_add(place);
+                entry.term = term;
                 entry.entry_type &= 2;
             }
         }

@@ -271,7 +271,8 @@ impl Cluster {
         for entry in committed {
             let state = &mut member.state;
             assert_eq!(entry.index, state.index.next(), "replica {id} applies in order, once");
-            (state.index, state.term) = (entry.index, entry.term);
+            state.index = entry.index;
+            state.term = entry.term;
             match entry.kind {
                 EntryKind::Command if entry.data.is_empty() => {}
                 EntryKind::Command => state.commands.push((entry.index, entry.data.clone())),

@@ -124,7 +124,9 @@ fn substitute(lua: &Lua) -> Result<()> {
     while count < max_count && matcher.find(pattern, from, anchored)? {
         out.put(&subject[copied..matcher.found.start])?;
         replacement.write(lua, &matcher, &mut out)?;
-        (count, copied, from) = (count + 1, matcher.found.end, next_search_offset(&matcher.found));
+        count = count + 1;
+        copied = matcher.found.end;
+        from = next_search_offset(&matcher.found);
     }
     out.put(&subject[copied..])?;
 

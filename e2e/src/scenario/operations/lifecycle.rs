@@ -73,7 +73,8 @@ async fn lose_status(cluster: &FlinCluster) -> Result<()> {
     await_ready(cluster).await?;
 
     let mut saved = cluster.get().await?;
-    (saved.metadata.uid, saved.metadata.resource_version) = (None, None);
+    saved.metadata.uid = None;
+    saved.metadata.resource_version = None;
     api.delete(&cluster.name, &DeleteParams::orphan()).await?;
     await_condition("it is created again", TIMEOUT, async || {
         Ok(Poll::Ready(api.create(&PostParams::default(), &saved).await?))

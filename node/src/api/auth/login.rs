@@ -101,7 +101,8 @@ impl Login {
         if !account.accepts(self.password) {
             return Err(LoginError::Refused);
         }
-        (self.accounts, self.account) = (accounts, account);
+        self.accounts = accounts;
+        self.account = account;
         Ok(true)
     }
 

@@ -184,7 +184,10 @@ impl Runner {
             let began = Instant::now();
             let left_before = self.job.left();
             match self.step(&key, from).await {
-                Ok(next) => (cursor, last_success) = (next, Instant::now()),
+                Ok(next) => {
+                    cursor = next;
+                    last_success = Instant::now();
+                }
                 Err(error) if last_success.elapsed() >= Duration::from_millis(STALE_AFTER_MS) => {
                     return Err(error.into());
                 }
@@ -271,7 +274,8 @@ impl Record {
         if let Some(job) = job.as_mut().filter(|job| job.state == State::Running)
             && job.updated_ms + STALE_AFTER_MS < self.reader.now_ms()
         {
-            (job.state, job.error) = (State::Failed, Some("its node has stopped".to_owned()));
+            job.state = State::Failed;
+            job.error = Some("its node has stopped".to_owned());
         }
         Ok((Some(stored), job))
     }

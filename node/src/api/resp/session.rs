@@ -94,7 +94,8 @@ impl Session {
     /// Updates the parts of the session state that CLIENT LIST shows.
     pub(super) fn update_labels(&self) {
         let mut labels = self.info.labels();
-        (labels.database, labels.queued) = (self.database.number(), self.transaction.queued());
+        labels.database = self.database.number();
+        labels.queued = self.transaction.queued();
         labels.unordered = self.unordered;
     }
 

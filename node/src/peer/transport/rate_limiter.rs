@@ -47,7 +47,8 @@ impl Bucket {
     /// Returns `None` if `bytes` bytes may pass now, or otherwise the time to wait.
     fn take(&mut self, now: Instant, bytes_per_second: u64, bytes: u64) -> Option<Duration> {
         if bytes_per_second == 0 {
-            (self.debt_bytes, self.settled) = (0, now);
+            self.debt_bytes = 0;
+            self.settled = now;
             return None;
         }
 
@@ -65,7 +66,8 @@ impl Bucket {
             return Some(Duration::from_micros(u64::try_from(wait_us).unwrap_or(u64::MAX)));
         }
 
-        (self.debt_bytes, self.settled) = (bytes, now);
+        self.debt_bytes = bytes;
+        self.settled = now;
         None
     }
 }

@@ -128,7 +128,9 @@ async fn dead_letters_of_several_shards_are_redriven_shard_by_shard() {
         let reason = String::new();
         let redrive = RedriveRequest { queue, count, reason, after, shard };
         let response = queues.redrive(redrive).await.unwrap().into_inner();
-        (after, shard, done) = (response.next, response.shard, done + response.count);
+        after = response.next;
+        shard = response.shard;
+        done = done + response.count;
         if (after, shard) == (0, 0) {
             break;
         }

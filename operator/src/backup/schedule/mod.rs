@@ -127,7 +127,8 @@ pub async fn reconcile(
     let watches = is_idle && schedule.spec.log_archive.is_none() && !schedule.spec.suspend;
     let last = status.last_backup.as_ref().map(|backup| backup.name.as_str()).filter(|_| watches);
     if watch::reconcile(applier, &schedule, last.zip(pod)).await? {
-        (status.last_backup_missing, status.fingerprint) = (true, None);
+        status.last_backup_missing = true;
+        status.fingerprint = None;
         let message = "the last backup is no longer in the store, so a new one is being taken";
         not_ready = Some(NotReady::new(reason::BACKUP_FAILED, message));
     }

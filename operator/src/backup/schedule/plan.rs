@@ -111,7 +111,8 @@ impl<'a> PlanInput<'a> {
         }
         if let Ok(fingerprint) = self.fingerprint {
             if status.fingerprint.as_deref() != Some(fingerprint) {
-                (status.fingerprint, status.archived_until) = (None, None);
+                status.fingerprint = None;
+                status.archived_until = None;
             }
             // A restore uses the newest backup, so ignore backups from before a change of settings,
             // even if the change was later reverted.

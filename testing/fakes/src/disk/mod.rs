@@ -159,8 +159,10 @@ impl MemoryDisk {
         let mut state = self.state();
         state.operations_left = None;
         state.is_unreadable = false;
-        (state.is_off, state.full, state.sync_fails, state.write_fails) =
-            (false, false, false, false);
+        state.is_off = false;
+        state.full = false;
+        state.sync_fails = false;
+        state.write_fails = false;
     }
 
     /// Returns the contents of a file, including unsynced data, or `None` if the file does not

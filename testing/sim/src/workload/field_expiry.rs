@@ -164,7 +164,8 @@ impl FieldClient {
             is_kept.inspect(|is_kept| field.observe(times, *is_kept));
             let is_in_time = times.0 <= field.latest_end_us;
             if is_in_time && is_kept == Some(true) {
-                (field.earliest_end_us, field.latest_end_us) = (NEVER, NEVER);
+                field.earliest_end_us = NEVER;
+                field.latest_end_us = NEVER;
             } else if is_in_time && matches!(outcome, RequestOutcome::Unknown) {
                 field.latest_end_us = NEVER;
             }

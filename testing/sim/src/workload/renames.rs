@@ -172,7 +172,8 @@ impl RenameClient {
         let history = self.history.0.clone();
         let [from, to] = {
             let race = &mut history.borrow_mut()[position];
-            (race.earlier, race.outcome) = (race.entries.len(), Outcome::Unknown);
+            race.earlier = race.entries.len();
+            race.outcome = Outcome::Unknown;
             race.keys.clone()
         };
 

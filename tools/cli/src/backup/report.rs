@@ -172,7 +172,8 @@ impl Backup {
 
 impl From<Restored> for Report {
     fn from(Restored { mut backup, time_ms, keys, users }: Restored) -> Report {
-        (backup.time_ms, backup.keys) = (time_ms, keys.unwrap_or(backup.keys));
+        backup.time_ms = time_ms;
+        backup.keys = keys.unwrap_or(backup.keys);
         // Omit the user count, because it refers to the time of the backup, not the restored time.
         backup.users = None;
         let users = users.unwrap_or_default();

@@ -219,14 +219,17 @@ mod tests {
             (
                 moving(|state| {
                     state.balanced = false;
-                    (state.moving, state.replicas_left, state.bytes_left) = (4, 12, 3 << 30);
+                    state.moving = 4;
+                    state.replicas_left = 12;
+                    state.bytes_left = 3 << 30;
                     state.seconds_left = Some(95);
                 }),
                 "4 moves under way, 12 replicas (3.0 GiB) left, about 1 min 35 s",
             ),
             (
                 moving(|state| {
-                    (state.balanced, state.replicas_left) = (false, 1);
+                    state.balanced = false;
+                    state.replicas_left = 1;
                     state.blocked = "paused".into();
                 }),
                 "1 replica (0 B) left, blocked: paused",
@@ -274,7 +277,8 @@ mod tests {
     #[test]
     fn settings_are_shown_in_words() {
         let table = moving(|state| {
-            (state.replicas_moved, state.bytes_moved) = (128, 2 << 30);
+            state.replicas_moved = 128;
+            state.bytes_moved = 2 << 30;
             state.settings.as_mut().unwrap().bytes_per_second = 64 << 20;
         })
         .table();

@@ -78,7 +78,8 @@ impl Admin for FakeAdmin {
                 format!("{} runs Flin {}, which is older than others", older.name, older.version);
             return Err(Status::failed_precondition(message));
         }
-        (cluster.feature_level, cluster.oldest_version) = (6, "0.6.0".to_owned());
+        cluster.feature_level = 6;
+        cluster.oldest_version = "0.6.0".to_owned();
         Ok(Response::new(FinalizeUpgradeResponse { feature_level: 6 }))
     }
 

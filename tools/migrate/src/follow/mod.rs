@@ -65,7 +65,8 @@ impl<'a> Followers<'a> {
             let was_complete = is_complete;
             // The recopied keys are only valid if the source received no writes in the meantime.
             if self.catch_up(&mut replica, &mut replayer)? {
-                (written_at, is_complete) = (Instant::now(), false);
+                written_at = Instant::now();
+                is_complete = false;
             } else {
                 is_complete |= may_complete;
             }

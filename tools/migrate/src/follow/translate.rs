@@ -116,7 +116,8 @@ fn set_fields(key: &Bytes, mut arguments: &[Bytes]) -> Option<Vec<Step>> {
             b"pxat" => expiry_ms = Some(arguments.split_off_first()?),
             b"fields" => {
                 let (fields, rest) = split_counted(arguments, 2)?;
-                (pairs, arguments) = (Some(fields), rest);
+                pairs = Some(fields);
+                arguments = rest;
             }
             _ => return None,
         }

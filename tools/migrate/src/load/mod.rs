@@ -209,7 +209,8 @@ impl Batcher {
     }
 
     fn flush(&mut self) -> Result {
-        (self.requests, self.bytes) = (0, 0);
+        self.requests = 0;
+        self.bytes = 0;
         self.sender.send(mem::take(&mut self.pieces)).map_err(|_| Error::Aborted)
     }
 }

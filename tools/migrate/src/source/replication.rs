@@ -136,7 +136,8 @@ impl Replica {
             }
         }
 
-        (self.decoder, self.partial_bytes) = (RequestDecoder::new(REDIS_LIMITS), 0);
+        self.decoder = RequestDecoder::new(REDIS_LIMITS);
+        self.partial_bytes = 0;
         self.heard_at = Instant::now();
         Ok(())
     }

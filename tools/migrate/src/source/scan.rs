@@ -96,7 +96,8 @@ pub(crate) fn read_described(
         batch.push(key);
         if bytes >= PIPELINE_BYTES {
             reader.read(&batch)?;
-            (batch, bytes) = (Vec::new(), 0);
+            batch = Vec::new();
+            bytes = 0;
         }
     }
     reader.read(&batch)

@@ -240,7 +240,8 @@ impl<P: Partitions> Listing<'_, P> {
 
                     // Double the page size, or a user who may only see a few keys would need a huge
                     // number of small pages.
-                    (next, count) = (page.next, (2 * count).min(SCAN_COUNT_MAX));
+                    next = page.next;
+                    count = (2 * count).min(SCAN_COUNT_MAX);
                 }
             }
         }

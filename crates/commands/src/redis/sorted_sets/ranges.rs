@@ -93,7 +93,8 @@ fn parse(
             "WITHSCORES" if allows_scores => with_scores = true,
             "LIMIT" => {
                 let values = (args.value()?, args.value()?);
-                (offset, limit) = (integer(values.0)?, integer(values.1)?);
+                offset = integer(values.0)?;
+                limit = integer(values.1)?;
             }
             _ => return Err(SYNTAX),
         }

@@ -113,7 +113,8 @@ fn apply_standby_step(
             standby.log.append(context, offset, &bytes);
         }
         (Following, StandbyWrite::Decide { round, cursor }) if round == standby.round + 1 => {
-            (standby.round, *last_cursor) = (round, Some(cursor.clone()));
+            standby.round = round;
+            *last_cursor = Some(cursor.clone());
             context
                 .buffer
                 .add_edit(Edit::Put { key: cursor_key(context.partition), value: cursor });
@@ -145,7 +146,8 @@ fn start(context: &mut ApplyContext<'_>, standby: &mut Standby, record: Bytes) {
     match PartitionState::decode(record) {
         Ok(source) if source.keys == context.buffer.key_count() => {
             context.buffer.ledger.size = source.size;
-            (standby.phase, standby.source) = (Following, source.encode());
+            standby.phase = Following;
+            standby.source = source.encode();
         }
         _ => standby.phase = Diverged,
     }
@@ -161,7 +163,8 @@ fn open(context: &mut ApplyContext<'_>, standby: Box<Standby>, index_offset: u64
     context.buffer.add_edit(delete_log_edit(context.partition));
     let state = &mut *context.state;
     state.last_time = state.last_time.max(source.last_time);
-    (state.due_from, state.timers_indexed_until) = (source.due_from, source.timers_indexed_until);
+    state.due_from = source.due_from;
+    state.timers_indexed_until = source.timers_indexed_until;
     let index_offset = index_offset.max(state.restore.index_offset);
     state.restore = RestoreState { index_offset, ..RestoreState::default() };
     Ok(Role::Promoted { token: source.role.demotion_token().unwrap_or(0) })

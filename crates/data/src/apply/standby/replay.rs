@@ -117,7 +117,8 @@ fn with_source_state(
     let Replay { digest, has_diverged, .. } = replay;
 
     standby.source = mem::replace(context.state, state).encode();
-    (*context.command, *context.buffer.event_log) = (command, event_log);
+    *context.command = command;
+    *context.buffer.event_log = event_log;
     context.command.replies = digest;
     if has_diverged {
         standby.phase = StandbyPhase::Diverged;

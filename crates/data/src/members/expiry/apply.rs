@@ -146,7 +146,8 @@ impl<'o> ExpiringHash<'o> {
             FieldExpiries { count: 0, earliest: expires, latest: expires, of_key: hash.key_expiry };
         let all = hash.field_expiries.get_or_insert(none);
         all.count += 1;
-        (all.earliest, all.latest) = (all.earliest.min(expires), all.latest.max(expires));
+        all.earliest = all.earliest.min(expires);
+        all.latest = all.latest.max(expires);
     }
 
     fn remove_expiry(&mut self, field: &[u8], expires: Timestamp) {

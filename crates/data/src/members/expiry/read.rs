@@ -42,7 +42,8 @@ impl<'a> LiveMembers<'a> {
         let mut latest = None;
         let mut count = |expires: Option<Timestamp>| {
             if expires.is_some_and(|expires| expires <= now) {
-                (expired, latest) = (expired + 1, latest.max(expires));
+                expired = expired + 1;
+                latest = latest.max(expires);
             }
         };
 

@@ -86,7 +86,8 @@ impl Queue<'_> {
             if has_more {
                 return ControlFlow::Break(());
             }
-            (examined, last) = (examined + 1, id_of(element));
+            examined = examined + 1;
+            last = id_of(element);
             if reason_contains(reason, reason_part) {
                 found.push((id_of(element), reason.len()));
             }

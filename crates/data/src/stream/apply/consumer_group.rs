@@ -142,7 +142,8 @@ impl<'s, 'o> ConsumerGroup<'s, 'o> {
     pub fn save(mut self) -> Result<()> {
         if self.group.pending == 0 || self.group.tombstones >= TOMBSTONES_MAX {
             let first = self.pending_ids(None, EntryId::default(), 1)?.pop();
-            (self.group.first_pending, self.group.tombstones) = (first.unwrap_or_default(), 0);
+            self.group.first_pending = first.unwrap_or_default();
+            self.group.tombstones = 0;
         }
         let elements = &mut self.stream.elements;
         for (name, changed) in self.changed_consumers {

@@ -178,7 +178,9 @@ impl Stream<'_> {
             return Err(Refusal::EntryIdTooSmall.into());
         }
 
-        (state.last, state.added, state.entries) = (id, state.added + 1, state.entries + 1);
+        state.last = id;
+        state.added = state.added + 1;
+        state.entries = state.entries + 1;
         self.state = Some(state);
         self.store_entry(id, Entry { number: state.added, fields, key });
         if let Some(trim) = trim {
@@ -206,7 +208,8 @@ impl Stream<'_> {
 
         // The last id of an empty stream may be moved back to a point before entries that have been
         // trimmed.
-        (state.last, state.first) = (id, state.first.min(id));
+        state.last = id;
+        state.first = state.first.min(id);
         if deleted != EntryId::default() {
             state.deleted = deleted;
         }
@@ -267,8 +270,10 @@ impl Stream<'_> {
         };
 
         let number = state.added + 1;
-        (state.last, state.last_batched) = (last, last);
-        (state.added, state.entries) = (state.added + count, state.entries + count);
+        state.last = last;
+        state.last_batched = last;
+        state.added = state.added + count;
+        state.entries = state.entries + count;
         self.state = Some(state);
         self.store(last, StoredEntries::Batch(number, batch));
 

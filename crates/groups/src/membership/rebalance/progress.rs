@@ -231,10 +231,14 @@ impl WatchedTransfer {
     fn update(&mut self, term: Term, bytes_done: u64, now_ms: u64) {
         self.reported_ms = now_ms;
         if term != self.term {
-            (self.term, self.restarts, self.restarted_ms) = (term, self.restarts + 1, now_ms);
+            self.term = term;
+            self.restarts = self.restarts + 1;
+            self.restarted_ms = now_ms;
         }
         if bytes_done > self.bytes_done_max {
-            (self.bytes_done_max, self.advanced_ms, self.restarts) = (bytes_done, now_ms, 0);
+            self.bytes_done_max = bytes_done;
+            self.advanced_ms = now_ms;
+            self.restarts = 0;
         }
     }
 
@@ -399,7 +403,8 @@ mod tests {
         let mut scene = Fixture::moving();
         scene.transfer(4, 10, 0, "");
         scene.after(1);
-        (scene.led, scene.down) = (None, vec![3]);
+        scene.led = None;
+        scene.down = vec![3];
         assert_eq!(scene.stalled_after(30), "");
         assert_eq!(
             scene.stalled_after(4),

@@ -147,7 +147,8 @@ impl HandoverTest {
     /// Clears all faults, and waits until the state of [`OTHER`] on `node` matches its state on the
     /// leader of [`GROUP`].
     pub fn catch_up(&mut self, node: usize) {
-        (self.cluster.starved, self.cluster.isolated) = (None, None);
+        self.cluster.starved = None;
+        self.cluster.isolated = None;
         self.cluster.nodes[node].set_cluster(&self.state);
         self.increment(OTHER);
         let leader = self.leader(GROUP).expect("a leader");

@@ -55,7 +55,8 @@ impl Encoder<'_> {
         while let Some([key, _]) = pairs.advance() {
             self.out.meter.work(1)?;
             let Some(index) = key.as_index() else { return Ok(None) };
-            (items, len) = (items + 1, len.max(index));
+            items = items + 1;
+            len = len.max(index);
         }
         if len == items {
             return Ok((len > 0).then_some(len));

@@ -84,7 +84,8 @@ pub(super) async fn readable_page(
         let Some(ahead) = ahead.filter(|_| readable.horizon.is_none()) else {
             return Ok(readable.into_response());
         };
-        (range.from, range.limit) = (Bytes::copy_from_slice(ahead), LIMIT_DEFAULT);
+        range.from = Bytes::copy_from_slice(ahead);
+        range.limit = LIMIT_DEFAULT;
     }
 }
 

@@ -73,7 +73,8 @@ fn execute(port: &Port, request: &PortRequest) -> Result<PortReply, Value> {
         ("kill-script", []) => reply.number = port.services.scripting().kill(false).into(),
         ("slow-function", []) => {
             let (time, words) = port.services.scripting().slow_function().unwrap_or_default();
-            (reply.number, reply.words) = (time.as_millis() as u64, words);
+            reply.number = time.as_millis() as u64;
+            reply.words = words;
         }
         ("slow-threshold", [us]) => port.options.stats.slow_log.set_threshold_us(integer(us)?),
         ("list", filter) => reply.text = client::list(port, filter)?,

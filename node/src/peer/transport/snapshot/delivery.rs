@@ -319,7 +319,8 @@ impl TransferState {
         let bytes = self.outgoing.acknowledge(taken)?;
         self.progress_timeout.acknowledged(bytes);
         if self.outgoing.taken() > before {
-            (self.broken_since, self.delay) = (None, limits.reconnect_delay);
+            self.broken_since = None;
+            self.delay = limits.reconnect_delay;
         }
         Ok(bytes)
     }

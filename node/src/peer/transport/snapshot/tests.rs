@@ -424,7 +424,8 @@ fn resuming(
     use flin_proto::peer::snapshot_frame::Frame;
     let mut head = state(group, 0, 0).next().unwrap();
     let Some(Frame::Head(fields)) = &mut head.frame else { panic!("a head") };
-    (fields.transfer, fields.resumed) = (transfer, true);
+    fields.transfer = transfer;
+    fields.resumed = true;
     stream::iter([Ok(head)]).chain(stream::pending())
 }
 

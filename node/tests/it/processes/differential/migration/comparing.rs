@@ -43,7 +43,8 @@ async fn values_altered_in_transit_are_reported() {
 
     let proxy = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let mut target = flin.target();
-    (target.endpoint.address, target.replace) = (proxy.local_addr().unwrap().to_string(), true);
+    target.endpoint.address = proxy.local_addr().unwrap().to_string();
+    target.replace = true;
     let mut connections = JoinSet::new();
     let serve = async {
         while let Ok((client, _)) = proxy.accept().await {
@@ -166,8 +167,8 @@ async fn users_that_may_only_copy_are_told_what_is_not_compared() {
     redis.run("SET k v | ACL SETUSER copier on >secret +ping +info +psync +replconf").await;
     flin.run("ACL SETUSER copier on >secret ~* +@all -get").await;
     let log_in = |server: &mut Server| {
-        (server.endpoint.user, server.endpoint.password) =
-            (Some("copier".into()), Some("secret".into()));
+        server.endpoint.user = Some("copier".into());
+        server.endpoint.password = Some("secret".into());
     };
     log_in(&mut redis);
     let notices = Migration::copy(&redis, flin.target(), Method::Snapshot).result().await.unwrap();

@@ -76,7 +76,8 @@ async fn json_documents_are_copied_through_files_and_between_servers() {
 async fn server_is_scanned_if_it_denies_replication_even_if_it_also_denies_dump() {
     let (mut redis, mut flin) = tokio::join!(Server::redis(""), Server::flin());
     redis.fill().await;
-    (redis.endpoint.user, redis.endpoint.password) = (Some("reader".into()), Some("secret".into()));
+    redis.endpoint.user = Some("reader".into());
+    redis.endpoint.password = Some("secret".into());
     for rules in ["on >secret ~* +@all -psync", "-dump -memory"] {
         redis.run(&format!("ACL SETUSER reader {rules}")).await;
         let following = Migration::copy(&redis, flin.target(), Method::Follow).result().await;
@@ -99,7 +100,8 @@ async fn export_is_the_same_with_both_key_listing_methods() {
     redis.fill().await;
     redis.run("DEBUG POPULATE 5000 | SELECT 7 | DEBUG POPULATE 5000 | SELECT 0").await;
     Migration::copy(&redis, flin.target(), Method::Snapshot).complete().await;
-    (flin.endpoint.user, flin.endpoint.password) = (Some("reader".into()), Some("secret".into()));
+    flin.endpoint.user = Some("reader".into());
+    flin.endpoint.password = Some("secret".into());
     for forbidden in ["scan", "export"] {
         flin.run(&format!("ACL SETUSER reader on >secret ~* +@all -{forbidden}")).await;
         assert_eq!(flin.exported().await.content().await, redis.content().await);
@@ -224,7 +226,8 @@ async fn keys_that_the_exporting_user_does_not_see_are_counted() {
     let directory = tempfile::tempdir().unwrap();
     let mut flin = Server::flin().await;
     flin.run("MSET app:1 1 other 2 secret 3 | SELECT 4 | SET secret 4").await;
-    (flin.endpoint.user, flin.endpoint.password) = (Some("user".into()), Some("secret".into()));
+    flin.endpoint.user = Some("user".into());
+    flin.endpoint.password = Some("secret".into());
     let hidden = |keys, database| {
         format!("not carried over: {keys} keys of database {database} that the user may not see")
     };
