@@ -35,7 +35,8 @@ impl Incoming {
     /// Returns any socket error. The end of the stream is reported as [`ErrorKind::UnexpectedEof`].
     pub(crate) fn read_from(&mut self, socket: &mut impl Read) -> io::Result<bool> {
         self.bytes.copy_within(self.start..self.end, 0);
-        (self.start, self.end) = (0, self.end - self.start);
+        self.end -= self.start;
+        self.start = 0;
         if self.end * 2 > self.bytes.len() {
             self.bytes.resize(self.bytes.len() * 2, 0);
         }

@@ -24,9 +24,9 @@ impl ValuePool {
         ValuePool { bytes: bytes.into(), value_bytes }
     }
 
-    /// Creates a pool from the first bytes of `endless`, which must yield enough of them.
-    pub fn of(endless: impl Iterator<Item = u8>, value_bytes: usize) -> ValuePool {
-        ValuePool { bytes: endless.take(POOL_BYTES + value_bytes).collect(), value_bytes }
+    /// Creates a pool from the first bytes of `source`, which must yield enough of them.
+    pub fn from_bytes(source: impl Iterator<Item = u8>, value_bytes: usize) -> ValuePool {
+        ValuePool { bytes: source.take(POOL_BYTES + value_bytes).collect(), value_bytes }
     }
 
     /// Returns a value from a random offset in the pool.

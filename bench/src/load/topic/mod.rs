@@ -114,7 +114,7 @@ fn text_pool(value_bytes: usize) -> ValuePool {
     let words: Vec<_> = (0..WORDS).map(&mut word).collect();
 
     let bytes = std::iter::repeat_with(|| &words[rng.random_range(0..WORDS)]).flatten();
-    ValuePool::of(bytes.copied(), value_bytes)
+    ValuePool::from_bytes(bytes.copied(), value_bytes)
 }
 
 impl Requester for TopicWorker {

@@ -46,8 +46,8 @@ pub(crate) fn make_consistent(log: &mut Log<'_>) -> Result<()> {
 }
 
 /// Returns the transactions that one partition has already forgotten at the cut, but that another
-/// partition commits after the cut. `earlier` contains the same set for the cut at which the log
-/// begins.
+/// partition commits after the cut. A standby applies one log after another, and passes this
+/// function's result for the previous log as `earlier`.
 ///
 /// A transaction is only forgotten after all its partitions have committed it, so the log is
 /// guaranteed to include that commit.

@@ -51,10 +51,11 @@ impl<'a> Log<'a> {
         time_ms: u64,
         visit: impl FnMut(&ChunkName, &Checkpoint),
     ) -> Result<Self> {
+        // Every restore includes the entries up to the floors, which cover the snapshots.
         let mut cut = backup.floors.clone();
         let mut has_restore = false;
         let mut raised_at = BTreeMap::new();
-        let mut offset =
+        let mut index_offset_max =
             backup.snapshots.iter().map(|snapshot| snapshot.index_offset).fold(0, u64::max);
 
         let store = |partition: PartitionId, index: u64, encoded: Bytes| -> Result<()> {
@@ -71,7 +72,7 @@ impl<'a> Log<'a> {
             }
             for write in &writes {
                 if let Write::Restore { write: RestoreWrite::Begin { index_offset }, .. } = write {
-                    offset = offset.max(*index_offset);
+                    index_offset_max = index_offset_max.max(*index_offset);
                     has_restore = true;
                 }
             }
@@ -91,14 +92,18 @@ impl<'a> Log<'a> {
 
         let checkpoint = objects.read_log(span, store, visit)?;
 
-        let cut = cut.into_iter().zip(checkpoint.ceilings).map(|(last, ceiling)| last.min(ceiling));
-        let cut = cut.zip(&span.after).map(|(last, known)| last.max(*known));
-        let end = checkpoint.ends.iter().map(|end| end.index).fold(0, u64::max);
+        // A partition is not restored beyond the checkpoint, and keeps what precedes the span.
+        let bounds = checkpoint.ceilings.iter().zip(&span.after);
+        for (last, (ceiling, before_span)) in cut.iter_mut().zip(bounds) {
+            *last = (*last).min(*ceiling).max(*before_span);
+        }
+
         // Add one for the entry that finishes prepared transactions.
+        let last_index = checkpoint.ends.iter().map(|end| end.index).fold(0, u64::max);
         Ok(Log {
             scratch,
-            cut: cut.collect(),
-            index_max: offset + end + 1,
+            cut,
+            index_max: index_offset_max + last_index + 1,
             has_restore,
             backup_level: backup.feature_level,
             raised_at,

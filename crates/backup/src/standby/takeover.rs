@@ -155,8 +155,9 @@ enum Outcome {
     Undone,
 }
 
-/// Proposes `standby` as the successor for the demotion whose first token is `token`. The other
-/// partitions then get the successor that the first partition has accepted.
+/// Proposes `standby` as the source's successor. The first partition decides, and the other
+/// partitions then get the successor that it has accepted. `token` identifies the first partition's
+/// demotion, so the proposal fails if that demotion has been undone.
 fn supersede(partitions: &Partitions<'_>, token: u64, standby: ClusterId) -> Result<Outcome> {
     let proposal = StandbyWrite::Supersede { token, successor: standby };
     let successor = match partitions.send(FIRST_PARTITION, proposal)?.role {

@@ -19,8 +19,8 @@
 //! Invariants:
 //! - **A pointer never becomes durable before its value.** Every flush of the row cache syncs the
 //!   log first.
-//! - **A pointer stays with its key, and only the newest entries create pointers.** A snapshot
-//!   therefore contains every key that can ever need an older segment.
+//! - **No write creates a pointer into an old segment, or copies a pointer to another key.** A file
+//!   is therefore unused once the keys that point to it in a snapshot have been rewritten.
 //! - **A file is released only after a flush that leaves no pointers to it.** A crash therefore
 //!   cannot bring such a pointer back.
 //! - **Every value is verified against its checksum before it is returned.** A snapshot keeps its

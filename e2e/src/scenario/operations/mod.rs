@@ -20,7 +20,8 @@ const TIMEOUT: Duration = Duration::from_secs(180);
 
 /// Returns a single-node spec with the given additional fields.
 fn single_node(mut fields: Value) -> Value {
-    (fields["replicas"], fields["replicationFactor"]) = (json!(1), json!(1));
+    fields["replicas"] = json!(1);
+    fields["replicationFactor"] = json!(1);
     small_spec_with(fields)
 }
 
@@ -40,26 +41,26 @@ async fn pod_uids(cluster: &FlinCluster) -> Result<Vec<String>> {
     Ok(cluster.pods().await?.iter().filter_map(ResourceExt::uid).collect())
 }
 
-/// Waits until `holds` is true for every member that the nodes report.
+/// Waits until `condition` is true for every member that the nodes report.
 async fn await_members(
     cluster: &FlinCluster,
     what: &str,
-    holds: impl Fn(&Value) -> bool,
+    condition: impl Fn(&Value) -> bool,
 ) -> Result<()> {
     await_condition(what, TIMEOUT, async || {
         let members = cluster.flin_json(&["cluster", "members"]).await?;
-        let all = members.as_array().is_some_and(|all| all.iter().all(&holds));
+        let all = members.as_array().is_some_and(|all| all.iter().all(&condition));
         Ok(Poll::when(all, members.to_string()))
     })
     .await
 }
 
-/// Checks that a request was rejected with an error that contains `words`.
-fn ensure_rejected<T>(result: Result<T, impl Into<anyhow::Error>>, words: &str) -> Result<()> {
+/// Checks that a request was rejected with an error that contains `expected`.
+fn ensure_rejected<T>(result: Result<T, impl Into<anyhow::Error>>, expected: &str) -> Result<()> {
     let error = result.err().map(|error| format!("{:#}", error.into()));
     ensure!(
-        error.as_ref().is_some_and(|error| error.contains(words)),
-        "not rejected with {words:?}: {error:?}"
+        error.as_ref().is_some_and(|error| error.contains(expected)),
+        "not rejected with {expected:?}: {error:?}"
     );
     Ok(())
 }

@@ -61,23 +61,30 @@ pub(super) fn plan<'a>(input: &PlanInput<'a>) -> Plan<'a> {
     };
 
     // No backup is due on a standby. The alerts rely on this to ignore its schedule.
-    let is_active = !spec.suspend && !input.is_standby();
-    status.next_schedule_time = due.as_ref().ok().filter(|_| is_active).copied().map(Time);
-    let is_due = status.next_schedule_time.as_ref().is_some_and(|due| due.0 <= now);
-
-    let obstacle = match (due, input.invalid_template, input.fingerprint) {
-        (Err(error), ..) => Some((
-            reason::INVALID_SPEC,
-            format!("spec.schedule needs five fields such as \"0 3 * * *\": {error}"),
-        )),
-        (_, Some(invalid), _) => Some((reason::INVALID_SPEC, format!("spec.{invalid}"))),
-        _ if spec.suspend => Some((reason::SUSPENDED, "spec.suspend is set".to_owned())),
-        (.., Err(problem)) => Some((problem.reason, problem.message.clone())),
+    status.next_schedule_time = match due {
+        Ok(due) if !spec.suspend && !input.is_standby() => Some(Time(due)),
         _ => None,
     };
+    let is_due = status.next_schedule_time.as_ref().is_some_and(|due| due.0 <= now);
 
+    // Find what keeps any backup from starting.
+    let obstacle = if let Err(error) = due {
+        let message = format!("spec.schedule needs five fields such as \"0 3 * * *\": {error}");
+        Some((reason::INVALID_SPEC, message))
+    } else if let Some(invalid) = input.invalid_template {
+        Some((reason::INVALID_SPEC, format!("spec.{invalid}")))
+    } else if spec.suspend {
+        Some((reason::SUSPENDED, "spec.suspend is set".to_owned()))
+    } else if let Err(problem) = input.fingerprint {
+        Some((problem.reason, problem.message.clone()))
+    } else {
+        None
+    };
+
+    // One backup runs at a time. An outdated backup does not count, because it will be replaced.
     let is_idle = backups.iter().all(|backup| backup.is_finished() || input.is_outdated(backup));
-    let start = input.trigger(&status, is_due).filter(|_| obstacle.is_none() && is_idle);
+    let start = if obstacle.is_none() && is_idle { input.trigger(&status, is_due) } else { None };
+
     let not_ready =
         obstacle.or_else(|| backup_problem(backups, status.fingerprint.is_some(), is_due));
     let not_ready = not_ready.map(|(reason, message)| NotReady { reason, message });
@@ -143,8 +150,8 @@ impl<'a> PlanInput<'a> {
         is_needed.then_some(Trigger::Extra)
     }
 
-    /// Returns whether it is time to retry a failed backup. The delay equals how long the schedule
-    /// had already been not ready when the backup was created, so it doubles with each attempt.
+    /// Returns whether it is time to retry a failed backup. The delay is the time from the start
+    /// of the schedule's trouble to the last attempt, so it doubles with each attempt.
     fn may_retry(&self, status: &FlinBackupScheduleStatus, failed: &FlinBackup) -> bool {
         let created = failed.creation_timestamp().map_or(self.now, |time| time.0).as_second();
         let since = status.conditions.first().map(|ready| ready.last_transition_time.0.as_second());

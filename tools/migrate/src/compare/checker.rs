@@ -61,11 +61,11 @@ impl<'a> Checker<'a> {
     /// their `details` hash are copied again first.
     pub(super) fn check_server(&self, source: &Endpoint, mends: bool) -> Result<Findings> {
         Checker { mend_from: mends.then_some(source), ..*self }.check(|expect| {
-            let mut printer = Fingerprinter::default();
+            let mut fingerprinter = Fingerprinter::default();
             read_all_keys(&mut Client::lazy(source), ReadMode::Plain, &mut |event| {
-                let Some(print) = printer.push(&event) else { return Ok(()) };
-                require_permissions(source, &print)?;
-                expect(print)
+                let Some(fingerprint) = fingerprinter.push(&event) else { return Ok(()) };
+                require_permissions(source, &fingerprint)?;
+                expect(fingerprint)
             })
         })
     }
@@ -75,18 +75,18 @@ impl<'a> Checker<'a> {
     pub(super) fn check(&self, source: impl FnOnce(Expect<'_>) -> Result) -> Result<Findings> {
         thread::scope(|scope| {
             let start_worker = |_| {
-                let (sender, prints) = sync_channel(SCAN_COUNT);
-                (sender, scope.spawn(move || self.work(prints)))
+                let (sender, fingerprints) = sync_channel(SCAN_COUNT);
+                (sender, scope.spawn(move || self.work(fingerprints)))
             };
             let (senders, workers): (Vec<_>, Vec<_>) = (0..CONNECTIONS).map(start_worker).unzip();
 
-            let result = source(&mut |print| {
-                if self.monitor.is_omitted(print.key.database, &print.key.name) {
+            let result = source(&mut |fingerprint| {
+                if self.monitor.is_omitted(fingerprint.key.database, &fingerprint.key.name) {
                     return Ok(());
                 }
                 // Route by key name, so that two copies of a key reach the same worker in order.
-                let worker = xxh3_64(&print.key.name) as usize % CONNECTIONS;
-                senders[worker].send(print).map_err(|_| Error::Aborted)
+                let worker = xxh3_64(&fingerprint.key.name) as usize % CONNECTIONS;
+                senders[worker].send(fingerprint).map_err(|_| Error::Aborted)
             });
             drop(senders);
 
@@ -95,18 +95,19 @@ impl<'a> Checker<'a> {
         })
     }
 
-    fn work(&self, prints: Receiver<Fingerprint>) -> Result<Findings> {
+    fn work(&self, fingerprints: Receiver<Fingerprint>) -> Result<Findings> {
         let mut client = Client::lazy(self.target);
         let mut findings = Findings::default();
-        let mut prints = prints.into_iter().peekable();
+        let mut fingerprints = fingerprints.into_iter().peekable();
         let mut batch = Vec::new();
         let mut bytes = 0;
 
-        while let Some(print) = prints.next() {
-            let ends_database =
-                prints.peek().is_none_or(|next| next.key.database != print.key.database);
-            bytes += print.bytes + print.key.name.len() as u64;
-            batch.push(print);
+        while let Some(fingerprint) = fingerprints.next() {
+            let ends_database = fingerprints
+                .peek()
+                .is_none_or(|next| next.key.database != fingerprint.key.database);
+            bytes += fingerprint.bytes + fingerprint.key.name.len() as u64;
+            batch.push(fingerprint);
 
             if ends_database || batch.len() >= SCAN_COUNT || bytes >= BATCH_BYTES_TARGET {
                 let differences = self.check_batch(&mut client, &batch)?;
@@ -129,7 +130,8 @@ impl<'a> Checker<'a> {
             .iter()
             .zip(&differences)
             .filter(|(_, difference)| **difference == Some(Difference::Details));
-        let inexact: Vec<_> = inexact.map(|(print, _)| print.key.name.clone()).collect();
+        let inexact: Vec<_> =
+            inexact.map(|(fingerprint, _)| fingerprint.key.name.clone()).collect();
         let Some(source) = self.mend_from.filter(|_| !inexact.is_empty()) else {
             return Ok(differences);
         };
@@ -144,26 +146,30 @@ impl<'a> Checker<'a> {
     }
 
     fn differences(&self, client: &mut Client, batch: &[Fingerprint]) -> Result<Differences> {
-        let describe = |print: &Fingerprint| Description {
-            name: print.key.name.clone(),
-            kind: KINDS[print.kind].to_owned(),
-            bytes: print.bytes,
+        let describe = |fingerprint: &Fingerprint| Description {
+            name: fingerprint.key.name.clone(),
+            kind: KINDS[fingerprint.kind].to_owned(),
+            bytes: fingerprint.bytes,
         };
         // If a key appears twice, the later copy determines how it is read.
-        let latest: HashMap<_, _> = batch.iter().map(|print| (&print.key.name, print)).collect();
+        let latest: HashMap<_, _> =
+            batch.iter().map(|fingerprint| (&fingerprint.key.name, fingerprint)).collect();
         let keys = latest.into_values().map(describe).collect();
 
-        let mut printer = Fingerprinter::default();
+        let mut fingerprinter = Fingerprinter::default();
         let mut actual = HashMap::new();
         scan::read_described(client, batch[0].key.database, keys, ReadMode::Plain, &mut |event| {
-            if let Some(print) = printer.push(&event) {
-                require_permissions(self.target, &print)?;
-                actual.insert(print.key.name.clone(), print);
+            if let Some(fingerprint) = fingerprinter.push(&event) {
+                require_permissions(self.target, &fingerprint)?;
+                actual.insert(fingerprint.key.name.clone(), fingerprint);
             }
             Ok(())
         })?;
         let clock = self.clock();
-        Ok(batch.iter().map(|print| print.difference(actual.get(&print.key.name), clock)).collect())
+        Ok(batch
+            .iter()
+            .map(|fingerprint| fingerprint.difference(actual.get(&fingerprint.key.name), clock))
+            .collect())
     }
 
     /// Finds the keys in the target that no source shard has.
@@ -211,8 +217,8 @@ fn absent(server: &mut Client, database: u64, names: Vec<Bytes>) -> Result<Vec<B
 
 /// Fails if the user was not allowed to read the key, because it is then unknown whether the key
 /// differs.
-fn require_permissions(server: &Endpoint, print: &Fingerprint) -> Result {
-    match &print.failure {
+fn require_permissions(server: &Endpoint, fingerprint: &Fingerprint) -> Result {
+    match &fingerprint.failure {
         Some(reason) if is_forbidden(reason) => Err(server.refused(reason)),
         _ => Ok(()),
     }

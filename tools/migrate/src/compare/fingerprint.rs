@@ -88,11 +88,12 @@ impl Fingerprinter {
             }
         };
 
-        let print = &mut self.current;
-        print.kind = KINDS.iter().position(|known| *known == kind).expect("all types are listed");
-        print.content = print.content.wrapping_add(content);
-        print.details = print.details.wrapping_add(details);
-        print.bytes += element.bytes() as u64;
+        let fingerprint = &mut self.current;
+        fingerprint.kind =
+            KINDS.iter().position(|known| *known == kind).expect("all types are listed");
+        fingerprint.content = fingerprint.content.wrapping_add(content);
+        fingerprint.details = fingerprint.details.wrapping_add(details);
+        fingerprint.bytes += element.bytes() as u64;
         self.elements += 1;
     }
 }
@@ -221,13 +222,13 @@ mod tests {
 
     const CLOCK: Clock = Clock { horizon_ms: 100, is_exact: true };
 
-    fn print(expiry_ms: Option<i64>, elements: &[Element]) -> Fingerprint {
-        let mut printer = Fingerprinter::default();
-        printer.push(&Event::Key(Key { expiry_ms, ..Key::default() }));
+    fn fingerprint_of(expiry_ms: Option<i64>, elements: &[Element]) -> Fingerprint {
+        let mut fingerprinter = Fingerprinter::default();
+        fingerprinter.push(&Event::Key(Key { expiry_ms, ..Key::default() }));
         for element in elements {
-            printer.push(&Event::Element(element.clone()));
+            fingerprinter.push(&Event::Element(element.clone()));
         }
-        printer.push(&Event::EndOfKey).unwrap()
+        fingerprinter.push(&Event::EndOfKey).unwrap()
     }
 
     fn field(name: &'static str, value: &'static str, expiry_ms: Option<u64>) -> Element {
@@ -255,7 +256,8 @@ mod tests {
                 None,
             ),
         ] {
-            let difference = print(None, &source).difference(Some(&print(None, &target)), CLOCK);
+            let difference = fingerprint_of(None, &source)
+                .difference(Some(&fingerprint_of(None, &target)), CLOCK);
             assert_eq!(difference, expected, "{source:?} {target:?}");
         }
     }
@@ -269,7 +271,7 @@ mod tests {
             ("[0.21]", "[0.21000000000000002]", Some(Difference::Content)),
             ("[1,2]", "[2,1]", Some(Difference::Content)),
         ] {
-            let document = |text: &'static str| print(None, &[Element::Json(text.into())]);
+            let document = |text: &'static str| fingerprint_of(None, &[Element::Json(text.into())]);
             let difference = document(source).difference(Some(&document(target)), CLOCK);
             assert_eq!(difference, expected, "{source} {target}");
         }
@@ -278,7 +280,7 @@ mod tests {
     #[test]
     fn only_expired_data_may_be_missing() {
         let missing = |expiry_ms, field_expiry_ms| {
-            print(expiry_ms, &[field("f", "v", field_expiry_ms)]).difference(None, CLOCK)
+            fingerprint_of(expiry_ms, &[field("f", "v", field_expiry_ms)]).difference(None, CLOCK)
         };
         assert_eq!([missing(Some(100), None), missing(None, Some(100))], [None, None]);
         for difference in [missing(None, None), missing(Some(101), None), missing(None, Some(101))]
@@ -289,7 +291,7 @@ mod tests {
 
     #[test]
     fn expiry_is_exact_unless_a_server_cannot_report_it() {
-        let expiring = |expiry_ms| print(expiry_ms, &[field("f", "v", None)]);
+        let expiring = |expiry_ms| fingerprint_of(expiry_ms, &[field("f", "v", None)]);
         let differs = |source, target, is_exact| {
             let clock = Clock { is_exact, ..CLOCK };
             expiring(source).difference(Some(&expiring(target)), clock) == Some(Difference::Expiry)

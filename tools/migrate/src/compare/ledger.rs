@@ -12,20 +12,21 @@ const MEMORY_BYTES_MAX: usize = 16 << 20;
 
 /// A record of the source as it was read. An error in the ledger's file does not stop the copy.
 pub(crate) struct Ledger {
-    printer: Fingerprinter,
+    fingerprinter: Fingerprinter,
     file: io::Result<BufWriter<SpooledTempFile>>,
 }
 
 impl Ledger {
     pub(crate) fn new() -> Self {
         let file = BufWriter::new(SpooledTempFile::new(MEMORY_BYTES_MAX));
-        Self { printer: Fingerprinter::default(), file: Ok(file) }
+        Self { fingerprinter: Fingerprinter::default(), file: Ok(file) }
     }
 
     pub(crate) fn record(&mut self, event: &Event) {
         if let Ok(file) = &mut self.file
-            && let Some(print) = self.printer.push(event).filter(|print| print.failure.is_none())
-            && let Err(error) = write(&print, file)
+            && let Some(fingerprint) =
+                self.fingerprinter.push(event).filter(|fingerprint| fingerprint.failure.is_none())
+            && let Err(error) = write(&fingerprint, file)
         {
             self.file = Err(error);
         }
@@ -42,8 +43,8 @@ impl Ledger {
     }
 }
 
-fn write(print: &Fingerprint, out: &mut impl Write) -> io::Result<()> {
-    let Fingerprint { key, kind, bytes, content, details, expiring, .. } = print;
+fn write(fingerprint: &Fingerprint, out: &mut impl Write) -> io::Result<()> {
+    let Fingerprint { key, kind, bytes, content, details, expiring, .. } = fingerprint;
     let expiry = [key.expiry_ms.is_some().into(), key.expiry_ms.unwrap_or(0).cast_unsigned()];
     let value = [*kind as u64, *bytes, *content, *details];
     let lengths = [expiring.len() as u64, key.name.len() as u64];
@@ -87,7 +88,7 @@ mod tests {
     #[test]
     fn fingerprints_round_trip_even_through_the_disk() {
         let mut ledger = Ledger::new();
-        let mut printer = Fingerprinter::default();
+        let mut fingerprinter = Fingerprinter::default();
         let mut expected = Vec::new();
         for (database, expiry_ms, name_bytes) in
             [(0, None, 0), (1, Some(-5), MEMORY_BYTES_MAX), (2, Some(0), 3)]
@@ -96,7 +97,7 @@ mod tests {
             let field = Element::Field { name: "f".into(), value: "v".into(), expiry_ms: Some(9) };
             for event in [Event::Key(key), Event::Element(field), Event::EndOfKey] {
                 ledger.record(&event);
-                expected.extend(printer.push(&event));
+                expected.extend(fingerprinter.push(&event));
             }
         }
         let actual: Vec<_> = ledger.fingerprints().unwrap().map(Result::unwrap).collect();

@@ -87,8 +87,8 @@ pub(crate) fn compare_after_copy(
         monitor.update(|progress| progress.compared = 0);
         let findings = Findings::merge(in_parallel(ledgers, |mut ledger| {
             checker.check(|expect| {
-                let mut prints = ledger.fingerprints().map_err(Error::Ledger)?;
-                prints.try_for_each(|print| expect(print.map_err(Error::Ledger)?))
+                let mut fingerprints = ledger.fingerprints().map_err(Error::Ledger)?;
+                fingerprints.try_for_each(|fingerprint| expect(fingerprint.map_err(Error::Ledger)?))
             })
         })?);
         if findings.count() == 0 {
@@ -142,10 +142,10 @@ fn require_unchanged(source: &Endpoint, first: &mut Ledger, monitor: &Monitor) -
 /// Returns a hash of the keys in `ledger` that does not depend on their order.
 fn lasting_hash(ledger: &mut Ledger, clock: Clock, monitor: &Monitor) -> Result<u64> {
     let mut sum = 0_u64;
-    for print in ledger.fingerprints().map_err(Error::Ledger)? {
-        let print = print.map_err(Error::Ledger)?;
-        if !monitor.is_omitted(print.key.database, &print.key.name) {
-            sum = sum.wrapping_add(print.lasting_hash(clock));
+    for fingerprint in ledger.fingerprints().map_err(Error::Ledger)? {
+        let fingerprint = fingerprint.map_err(Error::Ledger)?;
+        if !monitor.is_omitted(fingerprint.key.database, &fingerprint.key.name) {
+            sum = sum.wrapping_add(fingerprint.lasting_hash(clock));
         }
     }
     Ok(sum)
@@ -159,37 +159,45 @@ fn check_exported_file(
 ) -> Result<Findings> {
     // Nothing expires in a file.
     const CLOCK: Clock = Clock { horizon_ms: 0, is_exact: true };
-    let is_kept = |print: &Fingerprint| !monitor.is_omitted(print.key.database, &print.key.name);
+    let is_kept = |fingerprint: &Fingerprint| {
+        !monitor.is_omitted(fingerprint.key.database, &fingerprint.key.name)
+    };
 
-    let prints = ledger.fingerprints().map_err(Error::Ledger)?;
-    let mut expected = prints.filter(|print: &io::Result<_>| print.as_ref().map_or(true, is_kept));
+    let fingerprints = ledger.fingerprints().map_err(Error::Ledger)?;
+    let mut expected = fingerprints
+        .filter(|fingerprint: &io::Result<_>| fingerprint.as_ref().map_or(true, is_kept));
     let mut findings = Findings::default();
     read_fingerprints(file, &Selection::default(), &mut |actual| {
         if !is_kept(&actual) {
             return Ok(());
         }
         monitor.update(|progress| progress.compared += 1);
-        for print in expected.by_ref() {
-            let print = print.map_err(Error::Ledger)?;
-            if print.key.database == actual.key.database && print.key.name == actual.key.name {
-                findings.set(&print.key, print.difference(Some(&actual), CLOCK));
+        for fingerprint in expected.by_ref() {
+            let fingerprint = fingerprint.map_err(Error::Ledger)?;
+            if fingerprint.key.database == actual.key.database
+                && fingerprint.key.name == actual.key.name
+            {
+                findings.set(&fingerprint.key, fingerprint.difference(Some(&actual), CLOCK));
                 return Ok(());
             }
-            findings.set(&print.key, Some(Difference::Missing));
+            findings.set(&fingerprint.key, Some(Difference::Missing));
         }
         findings.set(&actual.key, Some(Difference::Extra));
         Ok(())
     })?;
 
-    for print in expected {
-        findings.set(&print.map_err(Error::Ledger)?.key, Some(Difference::Missing));
+    for fingerprint in expected {
+        findings.set(&fingerprint.map_err(Error::Ledger)?.key, Some(Difference::Missing));
     }
     Ok(findings)
 }
 
 fn read_fingerprints(file: &mut dyn Read, selection: &Selection, visit: Expect<'_>) -> Result {
-    let mut printer = Fingerprinter::default();
-    read_file(file, selection.filter(|event| printer.push(&event).map_or(Ok(()), &mut *visit)))
+    let mut fingerprinter = Fingerprinter::default();
+    read_file(
+        file,
+        selection.filter(|event| fingerprinter.push(&event).map_or(Ok(()), &mut *visit)),
+    )
 }
 
 /// Runs a comparison, and reports its findings or the reason that it is not possible.
