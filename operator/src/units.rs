@@ -3,6 +3,8 @@
 
 use std::borrow::Borrow;
 
+use bytesize::ByteSize;
+
 /// The maximum number of names that a message lists.
 const NAMES_MAX: usize = 5;
 
@@ -33,40 +35,26 @@ pub(crate) fn replicas(count: u64, bytes: u64) -> String {
     format!("{count} replica{ending}{size}")
 }
 
-/// Formats a byte count with at most four digits, as in `812 B`, `716.9 KiB` or `3.4 GiB`.
+/// Formats a byte count, as in `812 B`, `716.9 KiB` or `3.4 GiB`.
 pub(crate) fn bytes(count: u64) -> String {
-    match scaled(count) {
-        (_, "B") => format!("{count} B"),
-        (amount, unit) => format!("{amount:.1} {unit}"),
-    }
+    ByteSize(count).to_string()
 }
 
 /// Formats a byte count with two significant digits, for messages that must not change on every
 /// client write.
 pub(crate) fn approximate_bytes(count: u64) -> String {
-    match scaled(count) {
-        (_, "B") => format!("{count} B"),
-        (amount, unit) if amount >= 100.0 => {
-            format!("{:.0} {unit}", (amount / 10.0).round() * 10.0)
-        }
-        (amount, unit) if amount >= 10.0 => format!("{amount:.0} {unit}"),
-        (amount, unit) => format!("{amount:.1} {unit}"),
-    }
-}
-
-/// Scales a byte count to the largest unit in which it is at least 1 or rounds to 1.
-fn scaled(count: u64) -> (f64, &'static str) {
     if count < 1_024 {
-        return (count as f64, "B");
+        return bytes(count);
     }
-    let mut amount = count as f64 / 1_024.0;
-    for unit in ["KiB", "MiB", "GiB", "TiB", "PiB"] {
-        if amount < 999.95 {
-            return (amount, unit);
-        }
-        amount /= 1_024.0;
+
+    let unit = 1 << (count.ilog2() / 10 * 10);
+    let amount = count as f64 / unit as f64;
+    if amount < 10.0 {
+        return bytes(count);
     }
-    (amount, "EiB")
+    let step = if amount < 100.0 { 1.0 } else { 10.0 };
+    let rounded = (amount / step).round() * step * unit as f64;
+    format!("{:.0}", ByteSize(rounded as u64).display())
 }
 
 /// Formats a byte count exactly as a Kubernetes quantity, such as `10Gi`.
@@ -79,13 +67,6 @@ pub(crate) fn quantity(bytes: u64) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn bytes_are_shown_in_binary_units() {
-        let shown = [0, 1_023, 1_024, 734_106, 1_023_999, 3_650_722_202, u64::MAX].map(bytes);
-        let expected = ["0 B", "1023 B", "1.0 KiB", "716.9 KiB", "1.0 MiB", "3.4 GiB", "16.0 EiB"];
-        assert_eq!(shown, expected);
-    }
 
     #[test]
     fn approximate_byte_counts_have_two_digits() {

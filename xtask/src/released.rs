@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
+use semver::Version;
 use serde::{Deserialize, Serialize};
 
 use crate::cargo::{EXAMPLE, OPTIMIZED, PACKAGES, cargo_without_rocksdb, optimized_selection};
@@ -81,11 +82,10 @@ fn read_list(workspace: &Workspace) -> Result<String> {
     std::fs::read_to_string(workspace.root.join(LIST)).with_context(|| format!("read {LIST}"))
 }
 
-/// Parses a version into its three numbers, which determine the version order.
-pub(crate) fn version_numbers(version: &str) -> Result<[u32; 3]> {
-    let numbers: Option<Vec<u32>> = version.split('.').map(|part| part.parse().ok()).collect();
-    let numbers = numbers.and_then(|numbers| numbers.try_into().ok());
-    numbers.with_context(|| format!("{version} is not of the form major.minor.patch"))
+/// Parses a version of the form `major.minor.patch`.
+pub(crate) fn parse_version(text: &str) -> Result<Version> {
+    let version = Version::parse(text).ok().filter(|version| version.pre.is_empty());
+    version.with_context(|| format!("{text} is not of the form major.minor.patch"))
 }
 
 /// Builds the latest release's binaries, unless they are cached.
@@ -292,8 +292,8 @@ mod tests {
     #[test]
     fn releases_are_in_order_and_older_than_this_version() {
         let mut versions: Vec<_> =
-            releases().iter().map(|release| version_numbers(&release.version).unwrap()).collect();
-        versions.push(version_numbers(env!("CARGO_PKG_VERSION")).unwrap());
+            releases().iter().map(|release| parse_version(&release.version).unwrap()).collect();
+        versions.push(parse_version(env!("CARGO_PKG_VERSION")).unwrap());
         assert!(versions.is_sorted_by(|one, next| one < next), "{versions:?}");
     }
 

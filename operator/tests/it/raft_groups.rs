@@ -77,7 +77,8 @@ async fn too_few_groups_are_explained_and_the_unused_node_can_be_evicted() {
     let test = with_one_group().await;
     test.change_report(|report| {
         report.raft_groups.uneven = Some("demo-2 holds nothing".to_owned());
-        (report.members[2].replicas, report.members[2].holds) = (0, 0);
+        report.members[2].replicas = 0;
+        report.members[2].holds = 0;
     });
     test.passes(1).await;
     assert_eq!(test.condition_summary(REBALANCING), "False TooFewRaftGroups");

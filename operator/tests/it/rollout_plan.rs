@@ -75,7 +75,8 @@ impl Case {
     /// Makes node 2 alive but not ready, optionally while it receives this snapshot transfer.
     fn catching_up(self, seconds: i64, transfer: Option<Transfer>) -> Self {
         self.unready(2, seconds, None).with(|report| {
-            (report.members[2].alive, report.members[2].node_id) = (true, 3);
+            report.members[2].alive = true;
+            report.members[2].node_id = 3;
             report.rebalance.transfers.extend(transfer.map(|base| Transfer { to: 3, ..base }));
         })
     }

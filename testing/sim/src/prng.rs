@@ -1,27 +1,27 @@
 //! A deterministic random number generator. Its output must never change between versions, because
 //! recorded seeds have to stay reproducible.
 
-/// A pseudorandom number generator (SplitMix64).
+use rand_xoshiro::SplitMix64;
+use rand_xoshiro::rand_core::{RngCore as _, SeedableRng as _};
+
+/// A pseudorandom number generator.
 #[derive(Clone, Debug)]
-pub struct Prng(u64);
+pub struct Prng(SplitMix64);
 
 impl Prng {
     /// Creates a generator from `seed`.
     pub fn new(seed: u64) -> Self {
-        Prng(seed)
+        Prng(SplitMix64::seed_from_u64(seed))
     }
 
     /// Returns an independent generator. Drawing from it does not affect this generator's sequence.
     pub fn fork(&mut self) -> Self {
-        Prng(self.next_u64())
+        Prng::new(self.next_u64())
     }
 
     /// Returns the next random number.
     pub fn next_u64(&mut self) -> u64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut mixed = (self.0 ^ (self.0 >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        mixed ^ (mixed >> 31)
+        self.0.next_u64()
     }
 
     /// Returns a number below `bound`, or 0 if `bound` is 0.

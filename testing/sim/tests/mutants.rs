@@ -86,10 +86,11 @@ fn plan(bug: Bug, seed: u64) -> Plan {
         // A follower must fall behind, and then restart while its snapshot is in transit.
         Bug::ForgetDiscard => {
             for (pair, at_us) in plan.faults.chunks_exact_mut(2).zip((1..).map(|n| n * 9_000_000)) {
-                (pair[0].fault, pair[0].role) = (Fault::Isolate(5_000), Role::Follower);
+                pair[0].fault = Fault::Isolate(5_000);
+                pair[0].role = Role::Follower;
                 pair[1].fault = Fault::ClusterPowerLoss;
-                (pair[0].at_us, pair[1].at_us) =
-                    (at_us - 8_000_000, at_us - pair[1].choice % 2_500_000);
+                pair[0].at_us = at_us - 8_000_000;
+                pair[1].at_us = at_us - pair[1].choice % 2_500_000;
             }
             plan.faults.sort_by_key(|planned| planned.at_us);
             Plan { snapshot_step_us: 2_000_000, no_space_percent: 100, ..plan }

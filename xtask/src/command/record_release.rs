@@ -14,7 +14,7 @@ use clap::Args;
 
 use crate::packages::{self, Purpose};
 use crate::progress::{Progress, Step};
-use crate::released::{self, Checkout, PROGRAMS, Release, git, version_numbers};
+use crate::released::{self, Checkout, PROGRAMS, Release, git, parse_version};
 use crate::rocksdb;
 use crate::shell::run;
 use crate::workspace::Workspace;
@@ -27,7 +27,7 @@ const WRITING_TESTS: [(&str, &str); 2] =
 const STORED_BACKUPS: &str = "crates/backup/tests/stored-data";
 
 /// The files that mention the workspace version, each with the text before and after the version.
-const VERSION_MENTIONS: [(&str, &str, &str); 16] = [
+const VERSION_MENTIONS: [(&str, &str, &str); 18] = [
     ("Cargo.toml", "\nversion = \"", "\""),
     ("charts/flin/Chart.yaml", "\nversion: ", "\n"),
     ("charts/flin/Chart.yaml", "\nappVersion: ", "\n"),
@@ -42,6 +42,8 @@ const VERSION_MENTIONS: [(&str, &str, &str); 16] = [
     ("docs/internals/releasing.md", "flin-", ".tgz"),
     ("docs/internals/releasing.md", "$name:", ""),
     ("docs/operate/install.md", "`", "`, the version of the chart"),
+    ("README.md", "flin-node:", ""),
+    ("docs/build/testing.md", "flin-node:", ""),
     ("images/node/Dockerfile", "flin-node:", ""),
     ("images/operator/Dockerfile", "flin-operator:", ""),
 ];
@@ -122,7 +124,7 @@ fn check_is_new(release: &Release, recorded: &[Release]) -> Result<()> {
     }
     if let Some(last) = recorded.last() {
         ensure!(
-            version_numbers(version)? > version_numbers(&last.version)?,
+            parse_version(version)? > parse_version(&last.version)?,
             "{version} is older than the last release, {}",
             last.version
         );
@@ -133,14 +135,16 @@ fn check_is_new(release: &Release, recorded: &[Release]) -> Result<()> {
 /// Returns the workspace version to use after a release: the next minor version, unless the
 /// workspace is already ahead of the release.
 fn next_version(released: &str, current: &str) -> Result<String> {
-    let numbers = version_numbers(released)?;
-    let current_numbers = version_numbers(current)?;
+    let release = parse_version(released)?;
+    let checkout = parse_version(current)?;
     ensure!(
-        current_numbers >= numbers,
+        checkout >= release,
         "this checkout is at {current}; use one that contains the release {released}"
     );
-    let [major, minor, _] = numbers;
-    Ok(if current_numbers > numbers { current.into() } else { format!("{major}.{}.0", minor + 1) })
+    if checkout > release {
+        return Ok(current.into());
+    }
+    Ok(format!("{}.{}.0", release.major, release.minor + 1))
 }
 
 /// A sample of stored data in one format, written by a single test.
@@ -338,7 +342,7 @@ mod tests {
         let workspace = Workspace::open().unwrap();
         let head = read_release(&workspace, "HEAD").unwrap();
         let last = released::list(&workspace).unwrap().pop().unwrap();
-        assert!(version_numbers(&head.version).is_ok(), "{head:?}");
+        assert!(parse_version(&head.version).is_ok(), "{head:?}");
         assert!(head.format >= last.format && head.backup_format >= last.backup_format, "{head:?}");
     }
 

@@ -62,7 +62,8 @@ fn has_parameter_named_it(line: &str) -> bool {
 
 /// Returns whether `line` has the form `let (a, b) = (x, y);`.
 fn packs_bindings(line: &str) -> bool {
-    let statement = line.trim().strip_prefix("let (").and_then(|rest| rest.strip_suffix(");"));
+    let line = line.trim().trim_start_matches("let ");
+    let statement = line.strip_prefix('(').and_then(|rest| rest.strip_suffix(");"));
     let Some((_, values)) = statement.and_then(|rest| rest.split_once(") = (")) else {
         return false;
     };
@@ -120,8 +121,8 @@ mod tests {
     #[test]
     fn packed_bindings_are_found() {
         assert_eq!(problems("    let (mut a, b) = (0, Vec::new());").len(), 1);
-        for line in ["let (a, b) = split(c);", "let (a, b) = (c + d).split();", "(a, b) = (b, a);"]
-        {
+        assert_eq!(problems("    (self.a, b) = (0, 1);").len(), 1);
+        for line in ["let (a, b) = split(c);", "let (a, b) = (c + d).split();"] {
             assert!(problems(line).is_empty(), "{line}");
         }
     }

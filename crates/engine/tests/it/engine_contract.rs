@@ -196,6 +196,8 @@ mod rocks {
     use std::process::Command;
 
     use flin_engine::rocks::{RocksEngine, RocksOptions};
+    use rand_xoshiro::SplitMix64;
+    use rand_xoshiro::rand_core::{RngCore as _, SeedableRng as _};
 
     use super::*;
 
@@ -291,12 +293,9 @@ mod rocks {
 
     /// Returns 64 KiB of incompressible data.
     fn large_value(number: usize) -> Bytes {
-        let mut noise = number as u64;
-        let mut byte = || {
-            noise = noise.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
-            (noise >> 56) as u8
-        };
-        Bytes::from((0..64 << 10).map(|_| byte()).collect::<Vec<u8>>())
+        let mut value = vec![0; 64 << 10];
+        SplitMix64::seed_from_u64(number as u64).fill_bytes(&mut value);
+        value.into()
     }
 
     #[test]

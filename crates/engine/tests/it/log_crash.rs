@@ -21,7 +21,7 @@ impl CrashTest {
     fn new(seed: u64) -> CrashTest {
         let disk = MemoryDisk::new();
         let log = open(&disk).expect("open a new log");
-        CrashTest { disk, log, history: vec![Model::default()], random: Random(seed) }
+        CrashTest { disk, log, history: vec![Model::default()], random: Random::new(seed) }
     }
 
     fn now(&self) -> &Model {

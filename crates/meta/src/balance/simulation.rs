@@ -10,14 +10,15 @@ use crate::genesis::tests::genesis;
 use crate::{Change, Member, MemberState, Placement, Position, RebalanceSettings, Rejected};
 use flin_shares::Shares;
 use flin_storage::ids::{FeatureLevel, NodeId, PartitionId};
+use rand_xoshiro::SplitMix64;
+use rand_xoshiro::rand_core::{RngCore as _, SeedableRng as _};
 
 /// A deterministic, seeded random number generator.
-struct Random(u64);
+struct Random(SplitMix64);
 
 impl Random {
     fn below(&mut self, end: usize) -> usize {
-        self.0 = self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
-        (self.0 >> 33) as usize % end
+        (self.0.next_u64() % end as u64) as usize
     }
 }
 
@@ -42,7 +43,7 @@ impl Simulation {
         state.formed = true;
         Simulation {
             state,
-            random: Random(seed),
+            random: Random(SplitMix64::seed_from_u64(seed)),
             added: 0,
             down: BTreeSet::new(),
             called_off_percent: 0,

@@ -108,7 +108,7 @@ struct Simulation {
 impl Simulation {
     fn run(replicas: u64, seed: u64) -> Run {
         let mut simulation = Simulation {
-            rng: Rng(seed),
+            rng: Rng::new(seed),
             cluster: Cluster::new(replicas, seed),
             side: BTreeMap::new(),
             safety: SafetyChecker::default(),
@@ -320,7 +320,7 @@ impl Simulation {
     fn handle_event(&mut self, id: ReplicaId, event: Event) {
         match event {
             Event::Role(change) if change.role == Role::Leader => {
-                self.safety.led(id, change);
+                self.safety.check_new_leader(id, change);
                 self.totals.leaders += 1;
             }
             Event::Role(_) => {}

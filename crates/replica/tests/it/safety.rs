@@ -51,7 +51,7 @@ impl Default for SafetyChecker {
 }
 
 impl SafetyChecker {
-    pub fn led(&mut self, id: ReplicaId, change: RoleChange) {
+    pub fn check_new_leader(&mut self, id: ReplicaId, change: RoleChange) {
         let leader = *self.leaders.entry(change.term).or_insert(id);
         assert_eq!(leader, id, "two leaders in term {}", change.term);
     }

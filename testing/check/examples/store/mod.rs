@@ -8,25 +8,19 @@
 use std::collections::BTreeMap;
 
 use flin_check::linear::{Action, Key, Operation, Response, Value};
+use rand_xoshiro::SplitMix64;
+use rand_xoshiro::rand_core::{RngCore as _, SeedableRng as _};
 
-/// A deterministic random number generator (SplitMix64).
-pub struct Prng(u64);
+/// A deterministic random number generator.
+pub struct Prng(SplitMix64);
 
 impl Prng {
     pub fn new(seed: u64) -> Self {
-        Self(seed)
-    }
-
-    fn next(&mut self) -> u64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut z = self.0;
-        z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        z ^ (z >> 31)
+        Self(SplitMix64::seed_from_u64(seed))
     }
 
     pub fn below(&mut self, end: u64) -> u64 {
-        self.next() % end.max(1)
+        self.0.next_u64() % end.max(1)
     }
 
     fn percent(&mut self, percent: u64) -> bool {

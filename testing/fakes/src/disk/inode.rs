@@ -1,5 +1,8 @@
 //! The contents of a file, and the model of which sectors survive a power failure.
 
+use rand_xoshiro::SplitMix64;
+use rand_xoshiro::rand_core::RngCore as _;
+
 /// The size of a sector, which is the unit that the disk writes atomically.
 const SECTOR_BYTES: usize = 512;
 
@@ -50,7 +53,7 @@ impl Inode {
     pub fn crash(&mut self, random: Option<&mut SplitMix64>) {
         if let Some(random) = random {
             for pending in self.pending.drain(..) {
-                pending.apply(&mut self.durable, |_| random.below(2) == 0);
+                pending.apply(&mut self.durable, |_| random.next_u64().is_multiple_of(2));
             }
         }
         self.pending.clear();
@@ -88,17 +91,4 @@ fn write_into(target: &mut Vec<u8>, offset: usize, bytes: &[u8]) {
         target.resize(end, 0);
     }
     target[offset..end].copy_from_slice(bytes);
-}
-
-/// A simple random number generator that is good enough for choosing sectors.
-#[derive(Debug)]
-pub(super) struct SplitMix64(pub u64);
-
-impl SplitMix64 {
-    pub fn below(&mut self, bound: usize) -> usize {
-        self.0 = self.0.wrapping_add(0x9E37_79B9_7F4A_7C15);
-        let mut mixed = (self.0 ^ (self.0 >> 30)).wrapping_mul(0xBF58_476D_1CE4_E5B9);
-        mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94D0_49BB_1331_11EB);
-        ((mixed ^ (mixed >> 31)) % bound as u64) as usize
-    }
 }

@@ -15,7 +15,9 @@ use std::sync::{Arc, Mutex, MutexGuard};
 
 use flin_storage::disk::{Disk, DiskFile};
 
-use self::inode::{Inode, SplitMix64};
+use self::inode::Inode;
+use rand_xoshiro::SplitMix64;
+use rand_xoshiro::rand_core::SeedableRng as _;
 
 /// An in-memory [`Disk`]. Clones are handles to the same disk.
 #[derive(Clone, Debug, Default)]
@@ -244,7 +246,7 @@ impl State {
             // The page cache outlives the process; only the open files are gone.
             Crash::Kill => return,
             Crash::LoseUnsynced => None,
-            Crash::Torn { seed } => Some(SplitMix64(seed)),
+            Crash::Torn { seed } => Some(SplitMix64::seed_from_u64(seed)),
         };
 
         // File systems journal name changes in order, so a prefix of the changes survives.

@@ -74,7 +74,7 @@ impl Simulation {
         let replica_nodes = |id: u64| (ReplicaId(id), NodeId(id));
         let configuration = Configuration::from_voters((1..=replicas).map(replica_nodes));
         let mut simulation = Simulation {
-            rng: Rng(seed),
+            rng: Rng::new(seed),
             cluster,
             safety: SafetyChecker::default(),
             meta_states: vec![MetaState::new(&configuration)],
@@ -426,7 +426,7 @@ impl Simulation {
     fn check(&mut self, id: ReplicaId, event: Event) {
         match event {
             Event::Role(change) if change.role == Role::Leader => {
-                self.safety.led(id, change);
+                self.safety.check_new_leader(id, change);
                 self.learn(self.replica_nodes[&id], true);
             }
             Event::Role(_) | Event::Read(_) => {}
