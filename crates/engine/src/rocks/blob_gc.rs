@@ -2,7 +2,8 @@
 //!
 //! A compaction copies the live values that it encounters in the oldest blob files, and a blob file
 //! is only deleted once it has no live values left. Every file contains values from all groups, so
-//! the copies can take up as much space as all of those files combined.
+//! the copies can take up as much space as all of those files combined. They never exceed the live
+//! values of the whole database, so files that are mostly garbage can be collected on a full disk.
 //!
 //! RocksDB only counts dead values during compactions, not when an install drops whole tables.
 //! After such an install, all blob files are therefore collected once. An empty marker file records
@@ -83,17 +84,26 @@ impl BlobGc {
         self.set_cutoff(db, AGE_CUTOFF);
     }
 
-    /// Sets the fraction of blob files to collect to `wanted`, or to less if those files would not
-    /// fit in half of the free space.
-    pub(super) fn set_cutoff(&self, db: &DB, wanted: f64) {
+    /// Sets the fraction of blob files to collect to `wanted`, or to less if the copies might not
+    /// fit in half of the free space. Returns the fraction.
+    pub(super) fn set_cutoff(&self, db: &DB, wanted: f64) -> f64 {
         let mut state = self.state.lock().expect(POISONED);
-        let wanted = if state.pauses > 0 { 0.0 } else { wanted };
-        let cutoff = cutoff_within_free_space(wanted, state.free_bytes, file_bytes(db));
+        let file_bytes = file_bytes(db);
+        let live_bytes = file_bytes.saturating_sub(garbage_bytes(db));
+        let cutoff = if state.pauses > 0 {
+            0.0
+        } else if live_bytes <= state.free_bytes / 2 {
+            wanted
+        } else {
+            cutoff_within_free_space(wanted, state.free_bytes, file_bytes)
+        };
+
         let option = [("blob_garbage_collection_age_cutoff", &*cutoff.to_string())];
         // If this fails, the next call retries it.
         if cutoff != state.cutoff && db.set_options(&option).is_ok() {
             state.cutoff = cutoff;
         }
+        state.cutoff
     }
 
     /// Runs `work` with collection paused, so that compactions copy no values in the meantime.
@@ -112,9 +122,8 @@ impl BlobGc {
     pub(super) fn is_worth_forcing(&self, db: &DB) -> bool {
         let files = file_count(db) as f64;
         let state = self.state.lock().expect(POISONED);
-        let garbage_bytes = property(db, "rocksdb.live-blob-file-garbage-size");
         files * state.cutoff >= 1.0
-            && (state.uncounted.is_some() || garbage_bytes > file_bytes(db) / 16)
+            && (state.uncounted.is_some() || garbage_bytes(db) > file_bytes(db) / 16)
     }
 
     /// Records that tables were dropped without a compaction. This only matters if blob files make
@@ -171,6 +180,11 @@ fn file_numbers(db: &DB) -> impl Iterator<Item = u64> {
 
 fn file_count(db: &DB) -> u64 {
     property(db, "rocksdb.num-blob-files")
+}
+
+/// Returns the size of the dead values that compactions have counted so far.
+fn garbage_bytes(db: &DB) -> u64 {
+    property(db, "rocksdb.live-blob-file-garbage-size")
 }
 
 pub(super) fn file_bytes(db: &DB) -> u64 {

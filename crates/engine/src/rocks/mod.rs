@@ -273,9 +273,17 @@ impl Engine for RocksEngine {
     }
 
     fn reclaim(&self, from: &[u8], to: &[u8]) {
-        self.blob_gc.set_cutoff(&self.db, 1.0);
-        let options = compact_options(self.blob_gc.is_worth_forcing(&self.db));
-        self.db.compact_range_opt(Some(from), Some(to), &options);
+        let compact = |is_forced| {
+            self.db.compact_range_opt(Some(from), Some(to), &compact_options(is_forced));
+        };
+        let first_cutoff = self.blob_gc.set_cutoff(&self.db, 1.0);
+        compact(self.blob_gc.is_worth_forcing(&self.db));
+
+        // The compaction has counted the dead blobs, which may show that more live ones fit.
+        let cutoff = self.blob_gc.set_cutoff(&self.db, 1.0);
+        if cutoff > first_cutoff && self.blob_gc.is_worth_forcing(&self.db) {
+            compact(true);
+        }
         self.blob_gc.set_cutoff(&self.db, blob_gc::AGE_CUTOFF);
     }
 

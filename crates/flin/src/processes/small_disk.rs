@@ -104,6 +104,27 @@ fn deleting_part_of_each_file_frees_space() {
 
 #[test]
 #[ignore = "needs root"]
+fn blob_file_that_is_mostly_garbage_is_collected_although_a_full_copy_would_not_fit() {
+    let disk = SmallDisk::mount(64);
+    let path = disk.path().join("db");
+    let mut program = Program::open(&path, Relaxed);
+    for number in 0..60 {
+        program.run(&format!("add {number}x100000"));
+    }
+    program.run("close");
+
+    // The blob file has 6 MB, so the reserve is about 10 MiB.
+    let mut program = Program::open(&path, Relaxed);
+    disk.fill_up_to(8 * MIB);
+    assert!(!try_write(&mut program, "set new 1x1200000"));
+
+    program.run("trim 2");
+    write_eventually(&mut program, "set new 1x1200000");
+    assert_eq!(program.run("entries"), "58x100000 59x100000");
+}
+
+#[test]
+#[ignore = "needs root"]
 fn deleting_many_small_keys_does_not_use_up_the_reserve() {
     let disk = SmallDisk::mount(16);
     let db = Options::new().durability(Relaxed).open(disk.path()).unwrap();
