@@ -41,7 +41,7 @@ use crate::peer::transport::{
     CONNECTION_WINDOW_BYTES, KEEP_ALIVE_INTERVAL, KEEP_ALIVE_TIMEOUT, MESSAGE_BYTES_MAX,
     STREAM_WINDOW_BYTES,
 };
-use crate::{metrics, panics, standalone};
+use crate::{metrics, standalone};
 
 /// The maximum number of pending connections, which the kernel may cap further. It is large because
 /// all clients of a failed node reconnect at the same time, and a client that overflows the backlog
@@ -93,9 +93,11 @@ impl Ports {
         let ended = loop {
             tokio::select! {
                 ended = self.servers.join_next() => break ended.expect("the servers were started"),
-                Some(Ok(Err(refusal))) = self.forming.join_next() => {
-                    return ServerError::Forming(refusal.to_string());
-                }
+                Some(formed) = self.forming.join_next() => match formed {
+                    Ok(Ok(())) => {}
+                    Ok(Err(refusal)) => return ServerError::Forming(refusal.to_string()),
+                    Err(panic) => return ServerError::Forming(panic.to_string()),
+                },
                 () = tokio::time::sleep(READY_POLL_INTERVAL), if self.closed.is_some() => {}
             }
 
@@ -204,7 +206,7 @@ pub(super) fn open(node: &Node, console_slot: ConsoleSlot) -> Result<Ports, Serv
     });
     if settings.is_standalone && node.bootstrap.phase == Phase::Forming {
         let form = standalone::form(admin_handler.clone(), settings.bootstrap_file.clone());
-        ports.forming.spawn(panics::essential(form));
+        ports.forming.spawn(form);
     }
 
     let console = start_console(node, admin_handler.clone(), services.clone());
