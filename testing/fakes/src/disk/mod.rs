@@ -17,7 +17,7 @@ use flin_storage::disk::{Disk, DiskFile};
 
 use self::inode::Inode;
 use rand_xoshiro::SplitMix64;
-use rand_xoshiro::rand_core::SeedableRng as _;
+use rand_xoshiro::rand_core::{RngCore as _, SeedableRng as _};
 
 /// An in-memory [`Disk`]. Clones are handles to the same disk.
 #[derive(Clone, Debug, Default)]
@@ -250,7 +250,9 @@ impl State {
         };
 
         // File systems journal name changes in order, so a prefix of the changes survives.
-        let kept = random.as_mut().map_or(0, |random| random.below(self.pending_names.len() + 1));
+        let kept = random
+            .as_mut()
+            .map_or(0, |random| random.next_u64() as usize % (self.pending_names.len() + 1));
         for change in self.pending_names.drain(..).take(kept) {
             change.apply(&mut self.durable_names);
         }

@@ -181,7 +181,6 @@ fn level_5_queue_write_encoding_is_stable() {
     };
     pin(Add { jobs: vec![job], to_shard: true }, "11016b0e0101610001016202030401050601016101");
     pin(Cancel { job_id: a() }, "11016b0f0161");
-    pin(CancelOne { job_id: a(), id: 300 }, "11016b140161ac02");
     pin(Postpone { receipts: receipts(), delay_ms: 7 }, "11016b1001ac020507");
     pin(Reject { receipts: receipts(), reason: a() }, "11016b1101ac02050161");
 
@@ -195,6 +194,12 @@ fn level_5_queue_write_encoding_is_stable() {
         Configure { settings, schedule },
         "11016b120409190a1a0b1b0c1c010931203220332034203501020408102001010161",
     );
+}
+
+#[test]
+fn level_6_queue_write_encoding_is_stable() {
+    let write = QueueWrite::CancelOne { job_id: a(), id: 300 };
+    pin_write(Write::Queue { key: k(), write }, "11016b140161ac02");
 }
 
 #[test]
