@@ -14,7 +14,7 @@ use rustix::process::Pid;
 use tokio::io::AsyncReadExt as _;
 use tokio::time::{sleep, timeout};
 
-use super::cluster::{Cluster, TIMEOUT};
+use super::cluster::Cluster;
 use super::overload::{assert_peak, retry_request, start};
 use super::working_memory::fill;
 use crate::resp::wire::{Wire, encode};
@@ -22,6 +22,8 @@ use crate::resp::wire::{Wire, encode};
 const NODES: usize = 3;
 const CLIENTS: usize = 100;
 const DURATION: Duration = Duration::from_secs(600);
+/// A command can wait a minute for memory, and has to wait again after a conflict.
+const REPLY_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// The commands of the mix. `OWN` stands for one of a few keys that the clients overwrite.
 const COMMANDS: &[&str] = &[
@@ -96,7 +98,7 @@ async fn send_mix(address: SocketAddr, seed: u64, end: Instant) -> Vec<(&'static
         let mut wire = Wire::connect(address).await;
         wire.send(format!("{request}\r\nQUIT\r\n")).await;
         let mut reply = Vec::new();
-        timeout(TIMEOUT, wire.stream.read_to_end(&mut reply)).await.expect(command).unwrap();
+        timeout(REPLY_TIMEOUT, wire.stream.read_to_end(&mut reply)).await.expect(command).unwrap();
 
         let start = String::from_utf8_lossy(&reply[..reply.len().min(300)]);
         match start.strip_prefix('-') {
