@@ -12,9 +12,11 @@
 //! ```
 //!
 //! **A run never waits while it holds memory, a thread or a lock,** so runs cannot deadlock. The
-//! amount grows with each wait, until the request gets the whole pool and runs alone.
+//! amount grows with each wait, until the request gets the whole pool and runs alone. A request
+//! stands in line only once. If it needs still more, it goes to the front, because it would
+//! otherwise wait several times as long as the others.
 
-use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -22,7 +24,7 @@ use flin_data::transaction::{Abort, MemoryBudget};
 use flin_groups::clock::{Clock, with_timeout};
 use flin_groups::routing::requests::RequestError;
 use flin_storage::mutex::lock;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::sync::{Mutex as FairMutex, OwnedSemaphorePermit, Semaphore};
 
 /// The number of equal units into which the pool is divided.
 const UNITS: usize = 256;
@@ -39,6 +41,8 @@ const RETRY_GROWTH: usize = 8;
 #[derive(Clone)]
 pub(crate) struct WorkingMemory {
     units: Arc<Semaphore>,
+    /// The requests that wait for the first time. Only the first of them waits for `units`.
+    line: Arc<FairMutex<()>>,
     unit_bytes: usize,
 }
 
@@ -50,12 +54,13 @@ pub(crate) struct Allowance {
     granted_bytes: AtomicUsize,
     /// The number of units that the request was refused, or 0.
     refused_units: AtomicUsize,
+    has_waited: AtomicBool,
 }
 
 impl WorkingMemory {
     pub(crate) fn new(bytes: u64) -> Self {
         let unit_bytes = (bytes.min(u64::MAX / 2) as usize).div_ceil(UNITS);
-        WorkingMemory { units: Arc::new(Semaphore::new(UNITS)), unit_bytes }
+        WorkingMemory { units: Arc::new(Semaphore::new(UNITS)), line: Arc::default(), unit_bytes }
     }
 
     /// Returns an allowance that has reserved nothing yet.
@@ -74,6 +79,7 @@ impl WorkingMemory {
             permit: Mutex::default(),
             granted_bytes: (free_units * self.unit_bytes).into(),
             refused_units: 0.into(),
+            has_waited: false.into(),
         })
     }
 }
@@ -96,6 +102,9 @@ impl Allowance {
 
     async fn wait(&self) {
         lock(&self.permit).take();
+
+        let has_waited = self.has_waited.swap(true, Relaxed);
+        let _first_in_line = if has_waited { None } else { Some(self.pool.line.lock().await) };
 
         let units = UNITS.min(RETRY_GROWTH * self.refused_units.load(Relaxed));
         let permit = self.pool.units.clone().acquire_many_owned(units as u32).await;
@@ -197,6 +206,34 @@ mod tests {
 
         drop(first);
         assert!(second_waits.now_or_never().is_some());
+    }
+
+    #[test]
+    fn run_that_needs_more_after_its_wait_does_not_stand_in_line_again() {
+        let pool = pool();
+        let running = pool.allowance();
+        running.reserve(256 * MIB).unwrap();
+        let [first, second, third] = [9, 200, 200].map(|mebibytes| {
+            let allowance = pool.allowance();
+            allowance.reserve(mebibytes * MIB).unwrap_err();
+            allowance
+        });
+
+        let mut waits = [&first, &second, &third].map(|run| Box::pin(run.wait()));
+        assert!(waits.iter_mut().all(|wait| wait.now_or_never().is_none()));
+        drop(running);
+        let finished = waits.each_mut().map(|wait| wait.now_or_never().is_some());
+        assert_eq!(finished, [true, false, false]);
+
+        // The second run is already waiting for its memory, but the third is still in line.
+        first.reserve(200 * MIB).unwrap_err();
+        let mut first_waits_again = pin!(first.wait());
+        assert!(first_waits_again.as_mut().now_or_never().is_none());
+        assert!(waits[1].as_mut().now_or_never().is_some());
+        assert!(waits[2].as_mut().now_or_never().is_none());
+
+        lock(&second.permit).take();
+        assert!(first_waits_again.now_or_never().is_some());
     }
 
     #[test]

@@ -179,7 +179,8 @@ impl Session {
             self.info.close.cancel();
         }
         if self.monitor.is_some() && !login.as_ref().is_some_and(Monitor::is_allowed) {
-            (self.monitor, self.info.labels().is_monitor) = (None, false);
+            self.monitor = None;
+            self.info.labels().is_monitor = false;
         }
         self.info.labels().login.clone_from(&login);
         self.login = login;

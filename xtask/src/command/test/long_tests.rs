@@ -1,7 +1,7 @@
 //! Lists the tests marked `#[ignore = "long: ..."]`, which only run in the long tier.
 
 /// The parts of the `long-tests` stage, each with the names of its test functions.
-pub(super) const PARTS: [(&str, &[&str]); 3] = [
+pub(super) const PARTS: [(&str, &[&str]); 4] = [
     (
         "power-failures",
         &[
@@ -32,6 +32,13 @@ pub(super) const PARTS: [(&str, &[&str]); 3] = [
             "trim_beyond_the_limit_of_flin_is_complete",
             "twenty_changes_between_three_and_six_nodes_leave_no_gap_in_the_archive",
             "upgraded_cluster_of_100_nodes_serves_without_elections",
+        ],
+    ),
+    (
+        "overload",
+        &[
+            "heaviest_commands_cause_no_kill_and_no_election_with_512_mib",
+            "heaviest_commands_cause_no_kill_and_no_election_with_1_gib",
         ],
     ),
 ];
