@@ -124,8 +124,8 @@ impl Server {
 
     /// Points clients at the second and third Flin nodes, because the first node is the leader.
     pub(crate) fn use_followers(&mut self) {
-        self.port = self.port + 10;
-        self.other_port = self.other_port + 10;
+        self.port += 10;
+        self.other_port += 10;
     }
 
     /// Kills the first Flin node with `SIGKILL` while it leads partitions, and waits until every

@@ -170,7 +170,7 @@ impl Leader {
         let mut replies = 0;
         while let Some(rest) = skip_request(&client.input[used..]) {
             used = client.input.len() - rest.len();
-            replies = replies + 1;
+            replies += 1;
         }
 
         if replies > 0 {

@@ -74,8 +74,8 @@ impl EvictionPolicy {
         others.sort_by_key(|other| other.bytes / other.partitions);
         for other in others {
             if other.bytes <= rest * other.partitions / sharers {
-                rest = rest - other.bytes;
-                sharers = sharers - other.partitions;
+                rest -= other.bytes;
+                sharers -= other.partitions;
             }
         }
         Budget { target_bytes: rest * partitions / sharers.max(1), bytes_max }

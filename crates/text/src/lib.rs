@@ -1,5 +1,5 @@
-//! Reads text as editors and shells save it: UTF-8, or UTF-16 with a byte order mark. Nodes, the
-//! operator and the tools all use this crate, so they accept the same files.
+//! Reads text as editors and shells save it: UTF-8, or UTF-16 with a byte order mark. Nodes and the
+//! command line tool both use this crate, so they accept the same files.
 
 use std::fs::File;
 use std::io::{self, ErrorKind, Read};
@@ -27,8 +27,11 @@ pub fn read(input: impl Read) -> io::Result<String> {
         return Err(io::Error::new(ErrorKind::FileTooLarge, message));
     }
 
-    let not_text = |_| io::Error::new(ErrorKind::InvalidData, "it is not text; save it as UTF-8");
-    String::from_utf8(bytes).map_err(not_text)
+    // UTF-16 without a byte order mark can be valid UTF-8, but it contains null bytes.
+    match String::from_utf8(bytes) {
+        Ok(text) if !text.contains('\0') => Ok(text),
+        _ => Err(io::Error::new(ErrorKind::InvalidData, "it is not text; save it as UTF-8")),
+    }
 }
 
 /// Reads a file of settings, certificates or secrets.
@@ -57,6 +60,8 @@ mod tests {
     #[test]
     fn endless_and_binary_input_is_rejected() {
         assert_eq!(read(io::repeat(b' ')).unwrap_err().kind(), ErrorKind::FileTooLarge);
-        assert_eq!(read(&b"gr\xf6\xdfe"[..]).unwrap_err().kind(), ErrorKind::InvalidData);
+        for bytes in [&b"gr\xf6\xdfe"[..], b"a\0b\0"] {
+            assert_eq!(read(bytes).unwrap_err().kind(), ErrorKind::InvalidData);
+        }
     }
 }

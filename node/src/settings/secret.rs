@@ -1,6 +1,7 @@
 //! Secrets, which are read from files, compared in constant time and never printed.
 
 use std::fmt;
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
@@ -144,9 +145,13 @@ impl Secret {
 }
 
 fn read_secret(path: &Path) -> Result<String, SecretError> {
-    let text = flin_text::read_file(path)
-        .map_err(|source| SecretError::Unreadable { path: path.to_owned(), source })?;
-    check_text(text.as_bytes().trim_ascii(), path)
+    match flin_text::read_file(path) {
+        Ok(text) => check_text(text.as_bytes().trim_ascii(), path),
+        Err(error) if error.kind() == ErrorKind::InvalidData => {
+            Err(SecretError::NotVisibleAscii { path: path.to_owned() })
+        }
+        Err(source) => Err(SecretError::Unreadable { path: path.to_owned(), source }),
+    }
 }
 
 /// Checks that `secret` is allowed. The error says that it comes from `path`.

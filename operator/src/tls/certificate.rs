@@ -72,9 +72,12 @@ pub fn given_certificate(
 /// Returns the PEM text under `key` in a Secret that the user provides.
 pub(super) fn pem_file(secret: &Secret, key: &str) -> Result<String, String> {
     let bytes = secret.data.as_ref().and_then(|data| data.get(key));
-    match bytes.map(|bytes| flin_text::read(&bytes.0[..])) {
-        Some(Ok(text)) => Ok(format!("{text}\n")),
-        _ => Err(format!("the key {key} is missing, or is not PEM in UTF-8: add it")),
+    let text = bytes.and_then(|bytes| flin_text::read(&bytes.0[..]).ok()).unwrap_or_default();
+
+    // The text is compared with stored certificates, which end in exactly one line break.
+    match text.trim_end_matches(['\r', '\n']) {
+        "" => Err(format!("the key {key} is missing, or is not PEM in UTF-8: add it")),
+        pem => Ok(format!("{pem}\n")),
     }
 }
 
@@ -101,4 +104,23 @@ pub(super) fn lifetime_left(pem: &str, now: Timestamp) -> f64 {
 
 pub(super) fn validity(pem: &str) -> Option<Range<SystemTime>> {
     Some(inspect(pem).ok()?.into_iter().next()?.valid)
+}
+
+#[cfg(test)]
+mod tests {
+    use k8s_openapi::ByteString;
+
+    use super::*;
+
+    #[test]
+    fn pem_file_ends_in_one_line_break_however_it_was_saved() {
+        let read = |bytes: &[u8]| {
+            let data = [("ca.crt".to_owned(), ByteString(bytes.to_vec()))].into();
+            pem_file(&Secret { data: Some(data), ..Secret::default() }, "ca.crt")
+        };
+        for bytes in [&b"PEM"[..], b"PEM\n", b"\xef\xbb\xbfPEM\r\n\r\n", b"\xff\xfeP\0E\0M\0\n\0"] {
+            assert_eq!(read(bytes).as_deref(), Ok("PEM\n"));
+        }
+        assert!(read(b"\n").is_err() && read(b"\x30\x82").is_err());
+    }
 }

@@ -58,7 +58,7 @@ fn measure(name: &str, workload: &Workload) {
             let begin = Instant::now();
             let failures = check(&history, &limits).expect("a valid history");
             let took = begin.elapsed();
-            sum = sum + took;
+            sum += took;
             longest = longest.max(took);
 
             let is = |kind| u64::from(failures.iter().any(|failure| failure.kind == kind));

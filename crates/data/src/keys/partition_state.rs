@@ -385,47 +385,47 @@ mod tests {
     }
 
     proptest! {
-            #[test]
-            fn partition_states_round_trip(state in states()) {
+        #[test]
+        fn partition_states_round_trip(state in states()) {
+            prop_assert_eq!(PartitionState::decode(state.encode()), Ok(state));
+        }
+
+        #[test]
+        fn separate_partition_states_round_trip(
+            state in states(),
+            epoch: u64,
+            target in 1..u16::MAX,
+        ) {
+            let epoch = HandoverId(epoch);
+            let target = GroupId(target);
+            for owner in [Owner::Listed { epoch }, Owner::Frozen { epoch, target }] {
+                let state = PartitionState { owner, ..state.clone() };
                 prop_assert_eq!(PartitionState::decode(state.encode()), Ok(state));
             }
-
-            #[test]
-            fn separate_partition_states_round_trip(
-                state in states(),
-                epoch: u64,
-                target in 1..u16::MAX,
-            ) {
-                let epoch = HandoverId(epoch);
-                let target = GroupId(target);
-                for owner in [Owner::Listed { epoch }, Owner::Frozen { epoch, target }] {
-                    let state = PartitionState { owner, ..state.clone() };
-                    prop_assert_eq!(PartitionState::decode(state.encode()), Ok(state));
-                }
-            }
-
-            #[test]
-            fn partition_states_in_the_previous_format_are_readable(state in states()) {
-                let state =
-                    PartitionState { due_from: Timestamp(0), database_keys: BTreeMap::new(), ..state };
-                let mut bytes = state.encode().to_vec();
-                bytes[0] = 1;
-    bytes.pop();
-                prop_assert_eq!(PartitionState::decode(bytes.into()), Ok(state));
-            }
-
-            #[test]
-            fn truncated_partition_state_is_rejected(
-                state in states(),
-                cut in any::<prop::sample::Index>(),
-            ) {
-                let bytes = state.encode();
-                prop_assert!(PartitionState::decode(bytes.slice(..cut.index(bytes.len()))).is_err());
-            }
-
-            #[test]
-            fn any_bytes_decode_or_are_rejected(bytes: Vec<u8>) {
-                let _ = PartitionState::decode(bytes.into());
-            }
         }
+
+        #[test]
+        fn partition_states_in_the_previous_format_are_readable(state in states()) {
+            let state =
+                PartitionState { due_from: Timestamp(0), database_keys: BTreeMap::new(), ..state };
+            let mut bytes = state.encode().to_vec();
+            bytes[0] = 1;
+            bytes.pop();
+            prop_assert_eq!(PartitionState::decode(bytes.into()), Ok(state));
+        }
+
+        #[test]
+        fn truncated_partition_state_is_rejected(
+            state in states(),
+            cut in any::<prop::sample::Index>(),
+        ) {
+            let bytes = state.encode();
+            prop_assert!(PartitionState::decode(bytes.slice(..cut.index(bytes.len()))).is_err());
+        }
+
+        #[test]
+        fn any_bytes_decode_or_are_rejected(bytes: Vec<u8>) {
+            let _ = PartitionState::decode(bytes.into());
+        }
+    }
 }

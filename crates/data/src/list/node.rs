@@ -81,7 +81,7 @@ pub(super) fn split(slots: &[u8], height: u8) -> Result<Vec<(&[u8], u64)>> {
             count = 0;
         }
         end = next;
-        count = count + values;
+        count += values;
     }
 
     nodes.extend((end > start).then_some((&slots[start..], count)));

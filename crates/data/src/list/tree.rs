@@ -182,7 +182,7 @@ impl ListTree<Collection<'_>> {
                 let node = self.take(child)?;
                 middle.extend(self.replace_in(&node, below, own, std::mem::take(&mut new))?);
             }
-            changed.end = changed.end + CHILD_BYTES;
+            changed.end += CHILD_BYTES;
             start = end;
         }
 

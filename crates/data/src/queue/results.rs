@@ -151,7 +151,7 @@ pub struct MessageDescription {
     pub expires_ms: u64,
     /// The combined size of the headers and payload.
     pub bytes: u64,
-    /// The reason the message became a dead letter. It is truncated in a page.
+    /// The reason the message became a dead letter. A page gives a long one as a label.
     pub reason: Option<Bytes>,
     /// The message's content. In a page, it is truncated, and omitted for large messages.
     pub payload: Option<Bytes>,

@@ -134,7 +134,7 @@ impl ChunkedString<'_> {
                 Some(old) => self.chunks.replace(element, old.len(), chunk.into()),
                 None => self.chunks.insert_new(element, chunk.into()),
             }
-            offset = offset + part.len();
+            offset += part.len();
             rest = after;
         }
         Ok(())

@@ -254,7 +254,7 @@ impl Model {
                 let again = own.take(count_limit(*count)).map(|(id, pending)| {
                     if entries.contains_key(id) {
                         pending.delivered_ms = now;
-                        pending.deliveries = pending.deliveries + 1;
+                        pending.deliveries += 1;
                     }
                     message_reply(*id, entries.get(id))
                 });

@@ -84,6 +84,12 @@ impl BlobGc {
         self.set_cutoff(db, AGE_CUTOFF);
     }
 
+    /// Deducts `bytes` from the free space, until the next measurement.
+    pub(super) fn note_used_space(&self, bytes: u64) {
+        let mut state = self.state.lock().expect(POISONED);
+        state.free_bytes = state.free_bytes.saturating_sub(bytes);
+    }
+
     /// Sets the fraction of blob files to collect to `wanted`, or to less if the copies might not
     /// fit in half of the free space. Returns the fraction.
     pub(super) fn set_cutoff(&self, db: &DB, wanted: f64) -> f64 {

@@ -276,10 +276,13 @@ impl Engine for RocksEngine {
         let compact = |is_forced| {
             self.db.compact_range_opt(Some(from), Some(to), &compact_options(is_forced));
         };
+        let blob_bytes_before = blob_gc::file_bytes(&self.db);
         let first_cutoff = self.blob_gc.set_cutoff(&self.db, 1.0);
         compact(self.blob_gc.is_worth_forcing(&self.db));
 
         // The compaction has counted the dead blobs, which may show that more live ones fit.
+        let copied_bytes = blob_gc::file_bytes(&self.db).saturating_sub(blob_bytes_before);
+        self.blob_gc.note_used_space(copied_bytes);
         let cutoff = self.blob_gc.set_cutoff(&self.db, 1.0);
         if cutoff > first_cutoff && self.blob_gc.is_worth_forcing(&self.db) {
             compact(true);

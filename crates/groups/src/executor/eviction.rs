@@ -226,7 +226,7 @@ impl Eviction {
                 executor.metrics.keys_evicted.inc_by(before.0 - after.0);
                 *bytes = (*bytes + self.bytes_of(partition, after))
                     .saturating_sub(self.bytes_of(partition, before));
-                tried = tried + 1;
+                tried += 1;
                 is_fruitless = is_fruitless && before == after;
                 continue;
             }
@@ -242,7 +242,7 @@ impl Eviction {
                     EvictionOutcome::WaitingForCommit
                 });
             }
-            samples = samples + 1;
+            samples += 1;
             is_fruitless = !self.candidates.is_empty();
         }
         Ok(EvictionOutcome::Enough)

@@ -81,8 +81,8 @@ pub(super) fn estimate_bytes(engine: &dyn Engine, led: LedPartition<'_>) -> Resu
         engine.scan(&row, &successor(&row), &mut |_, value| {
             let record = Record::parse(&Bytes::copy_from_slice(value));
             bytes += key_bytes + record.map_or(0, |record| record.data_bytes());
-            records = records + 1;
-            read_bytes = read_bytes + value.len();
+            records += 1;
+            read_bytes += value.len();
             ControlFlow::Break(())
         })?;
         if read_bytes >= ESTIMATE_BYTES {

@@ -212,8 +212,8 @@ impl Partitions {
 
             match self.read_request(step, batch, done) {
                 Ok(bytes) => {
-                    done = done + 1;
-                    reply_bytes = reply_bytes + bytes;
+                    done += 1;
+                    reply_bytes += bytes;
                 }
                 Err(UnansweredReason::NotAllowed) if done == 0 => {
                     break ReadStepOutcome::NotAllowed;

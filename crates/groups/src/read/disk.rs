@@ -144,7 +144,7 @@ impl Disk {
     fn start_reader(self: &Arc<Self>) {
         let mut readers = lock(&self.readers);
         if !readers.loads.is_empty() && !readers.is_starting && readers.running < READERS {
-            readers.running = readers.running + 1;
+            readers.running += 1;
             readers.is_starting = true;
             drop(readers);
             let disk = self.clone();

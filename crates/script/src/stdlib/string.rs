@@ -124,7 +124,7 @@ fn substitute(lua: &Lua) -> Result<()> {
     while count < max_count && matcher.find(pattern, from, anchored)? {
         out.put(&subject[copied..matcher.found.start])?;
         replacement.write(lua, &matcher, &mut out)?;
-        count = count + 1;
+        count += 1;
         copied = matcher.found.end;
         from = next_search_offset(&matcher.found);
     }

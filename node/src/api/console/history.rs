@@ -111,8 +111,8 @@ impl Sample {
             if has_leader(&known, now_ms) {
                 let reads = u64::from(known.reads_per_second);
                 let writes = u64::from(known.writes_per_second);
-                sample.reads = sample.reads + reads;
-                sample.writes = sample.writes + writes;
+                sample.reads += reads;
+                sample.writes += writes;
                 let row = &mut sample.rows[usize::from(partition) / per_row];
                 *row = (reads + writes).max(*row);
             }
@@ -129,8 +129,8 @@ impl Series {
         let (sum, seconds) = &mut self.open;
         sum.time_ms = sample.time_ms;
         sum.p99_us = sum.p99_us.max(sample.p99_us);
-        sum.reads = sum.reads + sample.reads;
-        sum.writes = sum.writes + sample.writes;
+        sum.reads += sample.reads;
+        sum.writes += sample.writes;
         sum.rows.resize(sample.rows.len(), 0);
         sum.rows.iter_mut().zip(&sample.rows).for_each(|(sum, row)| *sum += row);
         *seconds += 1;

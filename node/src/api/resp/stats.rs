@@ -38,7 +38,7 @@ pub(crate) fn percentile_us(buckets: &[u64], permille: u64, max_us: u64) -> u64 
             let upper = bound.min(max_us).max(lower);
             return lower + (upper - lower) * rank / count.max(1);
         }
-        rank = rank - count;
+        rank -= count;
         lower = bound;
     }
     unreachable!("the rank is at most the number of calls")

@@ -178,7 +178,7 @@ fn extend(
 
             let page = pages.back_mut().expect("one was just added");
             page.entries = *page.entries.start()..=next;
-            page.bytes = page.bytes + entry.data.len() as u64;
+            page.bytes += entry.data.len() as u64;
             for section in envelope(entry).into_iter().flat_map(|envelope| envelope.sections) {
                 let range =
                     page.sections.entry(section.partition).or_insert(section.index..=section.index);

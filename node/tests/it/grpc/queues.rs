@@ -130,7 +130,7 @@ async fn dead_letters_of_several_shards_are_redriven_shard_by_shard() {
         let response = queues.redrive(redrive).await.unwrap().into_inner();
         after = response.next;
         shard = response.shard;
-        done = done + response.count;
+        done += response.count;
         if (after, shard) == (0, 0) {
             break;
         }

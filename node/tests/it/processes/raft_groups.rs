@@ -31,7 +31,7 @@ async fn transfer_until(
         transfer.arg(TRANSFER).arg(3).arg(&["a", "b", "journal"]);
         let id: u64 = transfer.query_async(&mut redis).await.expect("no client notices");
         assert!(id > last_id, "message {id} follows {last_id}");
-        count = count + 1;
+        count += 1;
         last_id = id;
         longest = longest.max(sent.elapsed());
 

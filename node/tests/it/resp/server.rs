@@ -26,8 +26,8 @@ async fn each_read_is_one_hit_or_miss() {
         for request in requests.split(';') {
             wire.query(request).await;
         }
-        hits = hits + new_hits;
-        misses = misses + new_misses;
+        hits += new_hits;
+        misses += new_misses;
         let info = wire.query("INFO stats").await;
         assert!(
             info.contains(&format!(r"hits:{hits}\r\nkeyspace_misses:{misses}\r")),

@@ -150,8 +150,8 @@ impl<'a> PlanInput<'a> {
         is_needed.then_some(Trigger::Extra)
     }
 
-    /// Returns whether it is time to retry a failed backup. The delay is the time from the start
-    /// of the schedule's trouble to the last attempt, so it doubles with each attempt.
+    /// Returns whether it is time to retry a failed backup. The delay is the time from when the
+    /// schedule stopped being ready until the last attempt, so it doubles with each attempt.
     fn may_retry(&self, status: &FlinBackupScheduleStatus, failed: &FlinBackup) -> bool {
         let created = failed.creation_timestamp().map_or(self.now, |time| time.0).as_second();
         let since = status.conditions.first().map(|ready| ready.last_transition_time.0.as_second());

@@ -313,7 +313,7 @@ impl Redrive {
             let reason = self.reason.clone();
             let request = RedriveRequest { queue, count, reason, after, shard };
             let response = connection.answer(queues.redrive(request).await)?;
-            done = done + response.count;
+            done += response.count;
             after = response.next;
             shard = response.shard;
             if (after, shard) == (0, 0) {

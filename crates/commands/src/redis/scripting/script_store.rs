@@ -83,7 +83,7 @@ pub(super) fn insert(tx: &mut Tx, script: &Script, retention: Retention) -> Resu
             {
                 let freed = integer(&SOURCES.call(tx, "hstrlen", &[&oldest])?);
                 SOURCES.call(tx, "hdel", &[&oldest])?;
-                count = count - 1;
+                count -= 1;
                 bytes = add_evictable_bytes(tx, -freed)?;
             }
         }

@@ -87,8 +87,8 @@ fn subsequence(a: &[u8], b: &[u8]) -> Result<Vec<Match>, Value> {
     let mut matches = Vec::new();
     while i > 0 && j > 0 {
         if a[i - 1] == b[j - 1] {
-            i = i - 1;
-            j = j - 1;
+            i -= 1;
+            j -= 1;
             matches.push([i, j]);
         } else if lengths[cell(i - 1, j)] > lengths[cell(i, j - 1)] {
             i -= 1;

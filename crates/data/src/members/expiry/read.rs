@@ -42,7 +42,7 @@ impl<'a> LiveMembers<'a> {
         let mut latest = None;
         let mut count = |expires: Option<Timestamp>| {
             if expires.is_some_and(|expires| expires <= now) {
-                expired = expired + 1;
+                expired += 1;
                 latest = latest.max(expires);
             }
         };

@@ -86,7 +86,7 @@ impl Queue<'_> {
             if has_more {
                 return ControlFlow::Break(());
             }
-            examined = examined + 1;
+            examined += 1;
             last = id_of(element);
             if reason_contains(reason, reason_part) {
                 found.push((id_of(element), reason.len()));

@@ -22,8 +22,8 @@ impl Queue<'_> {
         if new.group != 0 {
             if let Some(mut group) = self.fifo_group(new.group)? {
                 group.first = if group.blocked == 0 { id } else { group.first.min(id) };
-                group.blocked = group.blocked + 1;
-                self.state.blocked = self.state.blocked + 1;
+                group.blocked += 1;
+                self.state.blocked += 1;
                 self.elements.put(fifo_group(new.group), group.encode())?;
                 self.elements.insert_new(blocked(new.group, id), Bytes::new());
                 self.set_status(id, old, Status { state: MessageState::Blocked, ..new });

@@ -300,7 +300,8 @@ impl Queue<'_> {
         Ok(is_removed)
     }
 
-    /// Removes the messages that have the id `name`, or `only` one of them. Returns their number.
+    /// Removes the messages that have the id `name`, and returns their number. If `only` is given,
+    /// all other messages stay.
     pub(super) fn cancel(&mut self, name: &Bytes, only: Option<u64>) -> Result<usize> {
         let holder = load_holder(&self.elements, name)?;
         let mut messages = messages_with_id(&self.elements, &self.state, name, self.now)?;

@@ -76,8 +76,8 @@ impl Budget {
     /// Counts an element. Returns `false` if the budget was already exhausted.
     fn admits(&mut self, bytes: usize) -> bool {
         let has_room = self.elements < DEAD_LETTER_SCAN_LIMIT && self.bytes < PAGE_BYTES_MAX;
-        self.elements = self.elements + 1;
-        self.bytes = self.bytes + bytes;
+        self.elements += 1;
+        self.bytes += bytes;
         has_room
     }
 }

@@ -34,8 +34,8 @@ pub(super) fn page(view: &PartitionView<'_>, request: &Browse) -> ReadResult {
         && let Some(from) = next.take()
     {
         scan(view, request.database, &request.prefix, &from, &mut |name, record| {
-            left = left - 1;
-            bytes = bytes + name.len() + record.len();
+            left -= 1;
+            bytes += name.len() + record.len();
             if let Some(folder) = folder_of(name, request) {
                 found.push((Bytes::copy_from_slice(folder), None));
                 next = prefix_end(folder).map(Bytes::from);

@@ -35,8 +35,8 @@ pub(super) fn page(view: &PartitionView<'_>, from: &[u8]) -> ReadResult {
             next = Some(Bytes::copy_from_slice(&engine_key[partition.len()..]));
             return ControlFlow::Break(());
         }
-        examined = examined + 1;
-        bytes = bytes + engine_key.len();
+        examined += 1;
+        bytes += engine_key.len();
         if let Some((RecordHeader { kind, expires, .. }, _)) = RecordHeader::parse(header)
             && matches!(kind, Kind::Queue | Kind::Stream | Kind::Topic)
             && expires.is_none_or(|at| at > view.now)

@@ -176,8 +176,8 @@ impl Stream<'_> {
                 last_removed = id_of(element);
                 return ControlFlow::Break(());
             }
-            entries = entries + 1;
-            bytes = bytes + (element.len() + value.len()) as u64;
+            entries += 1;
+            bytes += (element.len() + value.len()) as u64;
             ControlFlow::Continue(())
         })?;
 

@@ -179,8 +179,8 @@ impl Stream<'_> {
         }
 
         state.last = id;
-        state.added = state.added + 1;
-        state.entries = state.entries + 1;
+        state.added += 1;
+        state.entries += 1;
         self.state = Some(state);
         self.store_entry(id, Entry { number: state.added, fields, key });
         if let Some(trim) = trim {
@@ -272,8 +272,8 @@ impl Stream<'_> {
         let number = state.added + 1;
         state.last = last;
         state.last_batched = last;
-        state.added = state.added + count;
-        state.entries = state.entries + count;
+        state.added += count;
+        state.entries += count;
         self.state = Some(state);
         self.store(last, StoredEntries::Batch(number, batch));
 

@@ -232,7 +232,7 @@ impl WatchedTransfer {
         self.reported_ms = now_ms;
         if term != self.term {
             self.term = term;
-            self.restarts = self.restarts + 1;
+            self.restarts += 1;
             self.restarted_ms = now_ms;
         }
         if bytes_done > self.bytes_done_max {

@@ -55,7 +55,7 @@ impl Encoder<'_> {
         while let Some([key, _]) = pairs.advance() {
             self.out.meter.work(1)?;
             let Some(index) = key.as_index() else { return Ok(None) };
-            items = items + 1;
+            items += 1;
             len = len.max(index);
         }
         if len == items {

@@ -96,8 +96,8 @@ impl Inventory {
             let part = mem::take(&mut scan.found);
             self.keys.extend(part.keys);
             self.is_truncated |= part.is_truncated;
-            self.examined = self.examined + part.examined;
-            self.pages = self.pages + part.pages;
+            self.examined += part.examined;
+            self.pages += part.pages;
             if self.gaps.note(result).is_none() {
                 self.unfinished.push(scan);
             }
