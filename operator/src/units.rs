@@ -47,7 +47,7 @@ pub(crate) fn approximate_bytes(count: u64) -> String {
         return bytes(count);
     }
 
-    let unit = 1 << (count.ilog2() / 10 * 10);
+    let unit = 1_u64 << (count.ilog2() / 10 * 10);
     let amount = count as f64 / unit as f64;
     if amount < 10.0 {
         return bytes(count);
