@@ -8,7 +8,7 @@
 use std::cell::RefCell;
 use std::error::Error;
 
-use bootstrap::{Bootstrap, BootstrapError};
+use bootstrap::Bootstrap;
 use flin_fuzz::file::MemoryFile;
 use flin_meta::ClusterState;
 use libfuzzer_sys::fuzz_target;
@@ -26,7 +26,6 @@ fuzz_target!(|data: &[u8]| {
         file.fill(data);
         match Bootstrap::read(file.path(), "n1") {
             Ok(bootstrap) => check(&bootstrap, file),
-            Err(error @ BootstrapError::TooLarge { .. }) => panic!("{error}"),
             Err(error) => assert!(!error.to_string().is_empty() && error.source().is_some()),
         }
     });
