@@ -43,7 +43,10 @@ test("a live tail goes on through another node, and the overview outlasts the qu
   await sees(page, "16 of 16 partitions without a leader");
   await sees(page, "flin cluster recover");
   await assertAccessible(page);
-  await sees(page, /has no leader/);
+
+  // The two backlogs are polled on their own, and must not pass for empty.
+  const gaps = page.getByText(/partition \d+ has no leader/);
+  await until(async () => (await gaps.count()) === 2, "both backlogs name their gaps");
   assert.equal(await page.getByText(/^No (queues|consumer groups)\./).count(), 0);
   await cluster.kill(0);
   await sees(page, "The node does not respond");
