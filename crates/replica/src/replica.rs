@@ -3,6 +3,7 @@
 mod durability;
 mod leader_stickiness;
 mod membership;
+mod patience;
 mod queries;
 mod read_contexts;
 mod rounds;
@@ -51,6 +52,8 @@ pub struct Replica {
     ticks: u64,
     /// The number of elections that this replica has started since startup.
     elections: u64,
+    /// The number of ticks by which the leader's next quorum check has been postponed.
+    postponed_ticks: u32,
     /// The tick at which each member last sent a message, counted from startup.
     last_contact: BTreeMap<ReplicaId, u64>,
     /// The configuration changes in the log, and which of them are durably known to be committed.
@@ -123,6 +126,7 @@ impl Replica {
             handed_out: applied,
             ticks: 0,
             elections: 0,
+            postponed_ticks: 0,
             last_contact: BTreeMap::new(),
             conf_changes,
             unapplied: BTreeMap::new(),
@@ -174,6 +178,12 @@ impl Replica {
     /// Advances the replica by one tick. Call this at regular intervals, and only once after a
     /// pause, because a burst of ticks triggers elections.
     pub fn tick(&mut self) {
+        self.tick_patiently(0);
+    }
+
+    /// Works like [`Replica::tick`], but tolerates `extra_ticks` more of silence from the leader or
+    /// from the followers.
+    pub fn tick_patiently(&mut self, extra_ticks: u32) {
         if !self.begin_call() {
             return;
         }
@@ -182,9 +192,12 @@ impl Replica {
         self.raft.mut_store().catch_up.get_mut().tick(self.options.election_ticks);
 
         let leading = self.leading();
-        if !leading && self.must_persist_before_election() {
+        if leading {
+            self.postpone_quorum_check(extra_ticks);
+        } else if self.must_persist_before_election() || self.postpone_election(extra_ticks) {
             return;
         }
+
         let fired = self.raft.tick();
         if fired && !leading {
             self.elections += 1;

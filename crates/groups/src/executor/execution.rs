@@ -74,6 +74,7 @@ impl Execution<'_> {
             let WaitingRequest { request, since_ms } = self.waiting.pop_front().expect("not empty");
             prefetched -= 1;
 
+            let is_large = is_large_batch(&request);
             let had_memory = match request {
                 // A handover has moved the partition since the request was routed.
                 _ if !self.entry.has(request.partition()) => {
@@ -88,9 +89,21 @@ impl Execution<'_> {
             if !had_memory {
                 return Ok(false);
             }
+
+            // A large batch needs a commit to itself, so the other requests go before the next one.
+            if is_large {
+                self.waiting.make_contiguous().sort_by_key(|next| is_large_batch(&next.request));
+            }
         }
 
-        Ok(!self.waiting.is_empty() || !self.expiring.partitions.is_empty() || self.eviction.is_due)
+        Ok(!self.waiting.is_empty() || self.may_remove_expired() || self.eviction.is_due)
+    }
+
+    /// Returns whether there are expired keys, and earlier removals leave room for more. Requests
+    /// would otherwise wait for the commit of all removals that have piled up.
+    fn may_remove_expired(&self) -> bool {
+        !self.expiring.partitions.is_empty()
+            && self.expiring.last_full_entry <= self.machine.state.applied
     }
 
     /// Returns whether the next request has waited too long for eviction to catch up. The wait is
@@ -112,7 +125,7 @@ impl Execution<'_> {
                 Request::Writes { partition, writes, .. } => keys.add_writes(*partition, writes),
                 // Skip a large batch. It may wait many turns for memory, and every turn would visit
                 // its keys again.
-                Request::Batch(large) if large.request_bytes > 2 * batch::STEP_BYTES_MAX => break,
+                large if is_large_batch(large) => break,
                 Request::Batch(submitted) => {
                     let batch = lock(&submitted.batch);
                     keys.add_batch(&*batch, batch.count());
@@ -127,6 +140,10 @@ impl Execution<'_> {
     /// Removes expired keys, but only about as many as one command may, because the requests wait
     /// meanwhile.
     fn remove_expired(&mut self) -> Result<()> {
+        if !self.may_remove_expired() {
+            return Ok(());
+        }
+
         let mut keys_left = u64::from(EXPIRED_PER_COMMAND);
         while !self.entry.is_full()
             && keys_left > 0
@@ -146,7 +163,11 @@ impl Execution<'_> {
                 }
             }
         }
+
         self.expiring.has_used_turn = self.entry.is_full() || keys_left == 0;
+        if keys_left == 0 {
+            self.expiring.last_full_entry = self.index;
+        }
         Ok(())
     }
 
@@ -393,6 +414,11 @@ impl Execution<'_> {
             self.parked.push(WaitingRequest { request, since_ms });
         }
     }
+}
+
+/// Returns whether `request` is a batch that is too large to consist of ordinary commands.
+fn is_large_batch(request: &Request) -> bool {
+    matches!(request, Request::Batch(large) if large.request_bytes > 2 * batch::STEP_BYTES_MAX)
 }
 
 /// The result of running a batch's requests in an entry.

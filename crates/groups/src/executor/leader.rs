@@ -28,7 +28,7 @@ pub(super) struct Leader {
     /// The permission to create entries. Without a permit, there are no waiting requests and no
     /// uncommitted rows.
     pub(super) permit: Option<Permit>,
-    /// The requests that have not run yet, oldest first.
+    /// The requests that have not run yet, oldest first, except that large batches are overtaken.
     pub(super) waiting: VecDeque<WaitingRequest>,
     /// The requests that are blocked by a transaction's lock. None of their writes have been
     /// logged.
@@ -48,6 +48,8 @@ pub(super) struct ExpiryQueue {
     pub(super) partitions: VecDeque<PartitionId>,
     /// Whether the previous entry removed as many expired or evicted keys as an entry may.
     pub(super) has_used_turn: bool,
+    /// The last entry that removed as many expired keys as an entry may.
+    pub(super) last_full_entry: LogIndex,
 }
 
 pub(super) struct WaitingRequest {

@@ -31,8 +31,13 @@ impl Executor {
         let partitions = machines.flat_map(|machine| &machine.partitions);
         let led: Vec<_> = partitions.map(|(partition, state)| (*partition, state)).collect();
 
+        // Searching a queued partition would only step over the tombstones of its removed keys.
+        let machines = groups.iter().filter_map(|group| self.groups.get(group));
+        let queued: BTreeSet<_> =
+            machines.flat_map(|machine| &machine.leader.expiring.partitions).collect();
+
         let mut due = BTreeSet::new();
-        for &(partition, state) in &led {
+        for &(partition, state) in led.iter().filter(|(partition, _)| !queued.contains(partition)) {
             let now = self.clock.now().max(state.last_time);
             let first_expiry = self.find_first_expiry((partition, state), now)?;
             if state.is_writable()

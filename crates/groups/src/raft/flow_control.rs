@@ -104,8 +104,9 @@ impl DeferredAppends {
         Some(message)
     }
 
-    pub(crate) fn end_round(&mut self) {
-        self.round_bytes = 0;
+    /// Returns the number of bytes that have been taken for the round, and starts the next round.
+    pub(crate) fn end_round(&mut self) -> usize {
+        std::mem::take(&mut self.round_bytes)
     }
 }
 

@@ -8,6 +8,7 @@ mod defects;
 mod first_election;
 pub(crate) mod flow_control;
 pub(crate) mod group;
+mod large_rounds;
 pub(crate) mod leader_transfer;
 pub mod log_compaction;
 mod old_level;

@@ -351,6 +351,9 @@ impl Worker {
 
     fn flush_messages(&mut self) {
         for (node, messages) in std::mem::take(&mut self.outgoing) {
+            // A follower that catches up gets large entries again.
+            self.announce_if_large(messages.iter().map(|message| message.bytes.len()).sum());
+
             let count = messages.len() as u64;
             if self.deps.outbox.post(node, messages) {
                 self.deps.metrics.messages_sent.inc_by(count);

@@ -46,13 +46,13 @@ impl Worker {
     /// Advances all groups by one Raft tick, and runs the periodic work that is due.
     pub(crate) fn tick(&mut self) -> Result<()> {
         self.tick += 1;
+        self.tick_replicas();
 
         // All groups can share one context, because each replica tracks its own requests.
         let context = self.next_context();
         let ticks = APPLY_LAG_THRESHOLD.div_duration_f64(self.deps.timing.tick).ceil() as u64;
         let notes_commits = self.tick.is_multiple_of(ticks.max(1));
         for hosted in self.groups.values_mut() {
-            hosted.replica.tick();
             hosted.applied_at_ticks = [hosted.applied_at_ticks[1], hosted.applied];
             if notes_commits {
                 hosted.commit_index_samples =
@@ -323,6 +323,7 @@ impl Worker {
             load: cluster_view.load(cluster_view.node()),
             confirmations: self.confirmations.clone(),
             is_behind: self.is_behind,
+            is_slow: self.is_slow(),
             defects: Some(cluster_view.defects.own()),
             log_holds: cluster_view.log_holds.to_report(self.deps.clock.now()),
             has_held_log: self.has_held_log(),

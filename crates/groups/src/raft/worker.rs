@@ -93,6 +93,8 @@ pub(crate) struct Worker {
     /// Whether writes would have had to wait for this node at the last tick, because a replica
     /// [was behind](RaftGroup::is_behind) or the cluster's feature level was too low.
     pub(crate) is_behind: bool,
+    /// The tick until which this node is [slow](super::large_rounds).
+    pub(crate) slow_until_tick: u64,
     /// Whether the node has yet to become ready for the first time.
     pub(crate) is_starting: bool,
     /// Whether the first report has been sent.
@@ -149,6 +151,7 @@ impl Worker {
             report_due: true,
             reported_short: false,
             is_behind: false,
+            slow_until_tick: 0,
             is_starting: true,
             has_reported: false,
             last_context: 0,
@@ -178,7 +181,8 @@ impl Worker {
             self.tick()?;
         }
 
-        self.deferred.end_round();
+        let appended_bytes = self.deferred.end_round();
+        self.announce_if_large(appended_bytes + self.proposed_bytes());
         self.round()?;
         if self.is_starting {
             self.advance_startup();
@@ -432,6 +436,8 @@ impl Worker {
     /// Reports `node` as unreachable, so that Raft probes its replicas instead of pipelining
     /// entries to them.
     fn report_unreachable(&mut self, node: NodeId) {
+        self.deps.cluster_view.forget_slowness(node);
+
         for (group, hosted) in &mut self.groups {
             if let Some(replica) = hosted.configuration.replica_on(node)
                 && hosted.is_leader()

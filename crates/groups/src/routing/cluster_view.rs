@@ -287,6 +287,16 @@ impl ClusterView {
         &unfit | &self.observed().behind
     }
 
+    /// Returns the nodes whose last report says that they are replicating large entries.
+    pub(crate) fn slow_nodes(&self) -> BTreeSet<NodeId> {
+        self.observed().slow.clone()
+    }
+
+    /// Stops counting `node` as slow until its next report.
+    pub(crate) fn forget_slowness(&self, node: NodeId) {
+        self.observed_mut().slow.remove(&node);
+    }
+
     /// Returns the defects in the last report from `node`.
     pub fn defects_of(&self, node: NodeId) -> Defects {
         self.observed().defects.get(&node).cloned().unwrap_or_default()

@@ -88,6 +88,8 @@ pub(super) struct Observed {
     pub(super) leaving: BTreeSet<NodeId>,
     /// Nodes that still have old entries to apply.
     pub(super) behind: BTreeSet<NodeId>,
+    /// Nodes that are replicating large entries.
+    pub(super) slow: BTreeSet<NodeId>,
     /// Nodes that may have log entries that a backup has yet to store.
     pub(super) with_held_log: BTreeSet<NodeId>,
     /// The reason why this node is not ready, or `None` if it is ready.
@@ -175,6 +177,7 @@ impl Observed {
         }
         set_member(&mut self.leaving, node, report.leaving);
         set_member(&mut self.behind, node, report.is_behind);
+        set_member(&mut self.slow, node, report.is_slow);
         set_member(&mut self.with_held_log, node, report.has_held_log);
         if let Some(time_ms) = report.followed_until_ms {
             roles.set_followed_until(time_ms);

@@ -17,7 +17,7 @@ use crate::query;
 use crate::test_batch::{Request, SubmittedBatch, done, replied};
 use crate::test_cluster::node::{TestNode, poll};
 use crate::test_cluster::regrouping::{HandoverTest, OTHER};
-use crate::test_cluster::{GROUP, PARTITION, TICK};
+use crate::test_cluster::{GROUP, PARTITION, TICK, TestCluster};
 
 fn names(numbers: Range<u32>) -> impl Iterator<Item = Bytes> {
     numbers.map(|number| number.to_string().into())
@@ -57,6 +57,35 @@ fn client_write_does_not_wait_for_key_expiry_in_all_partitions() {
     let keys =
         [PARTITION, OTHER].map(|partition| cluster.wait(groups.read(partition, vec![Read::Count])));
     assert_eq!(keys, [2, 1].map(|count| Ok(vec![Reply::Int(count)])));
+}
+
+#[test]
+fn removals_of_expired_keys_do_not_pile_up_ahead_of_a_client_write() {
+    let (mut cluster, leader, _) = TestCluster::start();
+    let groups = cluster.nodes[leader].groups.clone();
+    let log = cluster.nodes[leader].log.clone();
+    let expiry = Expiry::In(50);
+    let condition = Condition::Always;
+    let set = |key| Write::Set { key, value: Bytes::new(), expiry, condition, return_old: false };
+    cluster.wait(groups.write(PARTITION, names(0..5_000).map(set).collect())).unwrap();
+    let before = log.last_index(GROUP);
+
+    // The executor has several turns after its sweep, but nothing is committed in the meantime.
+    cluster.nodes[leader].is_executor_paused = true;
+    (0..1_000 / TICK.as_millis()).for_each(|_| cluster.run_tick());
+    cluster.nodes[leader].is_executor_paused = false;
+    (0..10).for_each(|_| cluster.nodes[leader].execute());
+    let written = cluster.nodes[leader].write(Write::set("client", "1"));
+    assert_eq!(cluster.wait(written), Ok(Reply::Ok));
+    cluster.settle();
+
+    let entries =
+        log.entries(GROUP, before.next(), log.last_index(GROUP).next(), u64::MAX).unwrap();
+    let sections =
+        entries.into_iter().flat_map(|entry| Envelope::decode(entry.data).unwrap().sections);
+    let mut writes = sections.flat_map(|section| section.writes().unwrap());
+    assert_eq!(writes.position(|write| matches!(write, Write::Set { .. })), Some(1));
+    assert_eq!(cluster.wait(groups.read(PARTITION, vec![Read::Count])), Ok(vec![Reply::Int(1)]));
 }
 
 /// Returns a single node with enough memory to remove 100 rows in one write.

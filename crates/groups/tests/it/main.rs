@@ -12,6 +12,7 @@ mod follower_batches;
 mod follower_reads;
 mod handovers;
 mod large_removals;
+mod large_rounds;
 mod log_entries;
 mod log_holds;
 mod old_level;

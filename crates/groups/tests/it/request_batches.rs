@@ -1,6 +1,7 @@
 //! Tests that the requests in a batch run in order, and that a batch that stops early leaves its
 //! remaining requests untouched.
 
+use flin_data::envelope::Envelope;
 use flin_data::operation::{
     AddCondition, End, ExpireCondition, ExpireTime, Expiry, ListRead, ListWrite, Read, Reply,
     Score, SortedRange, SortedSetWrite, WaitFor, WaiterId, WaiterRequest, WaiterStep, Write,
@@ -264,4 +265,33 @@ fn batch_that_a_full_disk_rejects_adds_no_entry_to_the_log() {
     let (_, results) = execute(&mut cluster, vec![Request::write(Write::set(KEY, "2"))]);
     assert!(matches!(results[0], Some(Err(RequestError::NoSpace(_)))), "{results:?}");
     assert_eq!(leader(&cluster).log.last_index(GROUP), last);
+}
+
+#[test]
+fn small_batch_waits_for_one_large_batch_and_not_for_all() {
+    let (mut cluster, ..) = TestCluster::start();
+    let router = leader(&cluster).router();
+    let last = leader(&cluster).log.last_index(GROUP);
+
+    let submit = |write| SubmittedBatch::new(&router, vec![Request::write(write)]);
+    let mut batches = Vec::new();
+    for number in 1..=4 {
+        batches.push(submit(Write::set(KEY, vec![number; 9 << 20])));
+    }
+    batches.push(submit(Write::set(KEY, vec![0])));
+    for batch in &mut batches {
+        assert_eq!(cluster.wait(&mut batch.progress), done(1));
+    }
+
+    let log = &leader(&cluster).log;
+    let entries = log.entries(GROUP, last.next(), log.last_index(GROUP).next(), u64::MAX).unwrap();
+    let mut order = Vec::new();
+    for section in entries.into_iter().flat_map(|e| Envelope::decode(e.data).unwrap().sections) {
+        for write in section.writes().unwrap() {
+            if let Write::Set { value, .. } = write {
+                order.push(value[0]);
+            }
+        }
+    }
+    assert_eq!(order, [1, 0, 2, 3, 4]);
 }

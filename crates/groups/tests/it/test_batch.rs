@@ -102,6 +102,10 @@ impl RequestBatch for TestBatch {
     fn is_bulk(&self) -> bool {
         self.requests[0].is_bulk
     }
+
+    fn request_bytes(&self) -> usize {
+        self.requests.iter().flat_map(|request| &request.operations).map(Write::size_bytes).sum()
+    }
 }
 
 /// A batch that has been queued in an executor.

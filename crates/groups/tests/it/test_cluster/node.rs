@@ -36,7 +36,7 @@ use flin_storage::log::Log;
 
 use super::PARTITION;
 
-const TIMING: Timing =
+pub const TIMING: Timing =
     Timing { tick: Duration::from_millis(100), election_ticks: 8, heartbeat_ticks: 2 };
 
 /// The size of both the catch-up window for followers and the executor's backlog.
