@@ -21,6 +21,8 @@ pub mod own_writes;
 pub mod pipeline;
 mod procedure;
 pub mod repeats;
+#[cfg(test)]
+mod test_clock;
 mod tickets;
 pub mod transaction;
 mod usage;

@@ -14,9 +14,10 @@
 //! **A run never waits while it holds memory, a thread or a lock,** so runs cannot deadlock. The
 //! amount grows with each wait, until the request gets the whole pool and runs alone. A request
 //! stands in line only once. If it needs still more, it goes to the front, because it would
-//! otherwise wait several times as long as the others.
+//! otherwise wait several times as long as the others. All its waits share one time limit
+//! ([`WaitTime`]).
 
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -54,7 +55,21 @@ pub(crate) struct Allowance {
     granted_bytes: AtomicUsize,
     /// The number of units that the request was refused, or 0.
     refused_units: AtomicUsize,
-    has_waited: AtomicBool,
+}
+
+/// The time for which one request has waited for working memory. A request has a new allowance for
+/// each way in which it runs, for example as a read and then as a transaction.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct WaitTime {
+    /// The sum of the waits, each of which counts as at least 1 µs.
+    total_us: u32,
+}
+
+/// The place at which a request joins the line.
+#[derive(Clone, Copy)]
+enum Turn {
+    Last,
+    Next,
 }
 
 impl WorkingMemory {
@@ -79,7 +94,6 @@ impl WorkingMemory {
             permit: Mutex::default(),
             granted_bytes: (free_units * self.unit_bytes).into(),
             refused_units: 0.into(),
-            has_waited: false.into(),
         })
     }
 }
@@ -91,20 +105,31 @@ impl Allowance {
     }
 
     /// Frees the memory of a run that was refused more, and waits until the next run can have it.
+    /// Fails once the request has `waited` for `limit` in total.
     pub(crate) async fn wait_at_most(
         &self,
         clock: &dyn Clock,
         limit: Duration,
+        waited: &mut WaitTime,
     ) -> Result<(), RequestError> {
-        let waited = with_timeout(clock, limit, self.wait()).await;
-        waited.ok_or_else(|| RequestError::TryLater(Abort::NeedsMemory.to_string()))
+        let earlier = Duration::from_micros(waited.total_us.into());
+        let turn = if earlier.is_zero() { Turn::Last } else { Turn::Next };
+
+        let began_us = clock.monotonic_us();
+        let result = with_timeout(clock, limit.saturating_sub(earlier), self.wait(turn)).await;
+        let took_us = clock.monotonic_us().saturating_sub(began_us).max(1);
+        waited.total_us = waited.total_us.saturating_add(took_us.try_into().unwrap_or(u32::MAX));
+
+        result.ok_or_else(|| RequestError::TryLater(Abort::NeedsMemory.to_string()))
     }
 
-    async fn wait(&self) {
+    async fn wait(&self, turn: Turn) {
         lock(&self.permit).take();
 
-        let has_waited = self.has_waited.swap(true, Relaxed);
-        let _first_in_line = if has_waited { None } else { Some(self.pool.line.lock().await) };
+        let _first_in_line = match turn {
+            Turn::Last => Some(self.pool.line.lock().await),
+            Turn::Next => None,
+        };
 
         let units = UNITS.min(RETRY_GROWTH * self.refused_units.load(Relaxed));
         let permit = self.pool.units.clone().acquire_many_owned(units as u32).await;
@@ -160,6 +185,7 @@ mod tests {
     use futures::FutureExt as _;
 
     use super::*;
+    use crate::test_clock::TokioClock;
 
     const MIB: usize = 1 << 20;
 
@@ -177,7 +203,7 @@ mod tests {
         assert_eq!(second.reserve(30 * MIB), Err(Abort::NeedsMemory));
         assert_eq!(second.reserve(0), Err(Abort::NeedsMemory));
 
-        let mut waiting = pin!(second.wait());
+        let mut waiting = pin!(second.wait(Turn::Last));
         assert!(waiting.as_mut().now_or_never().is_none());
         drop(first);
         assert!(waiting.now_or_never().is_some());
@@ -195,9 +221,9 @@ mod tests {
         second.reserve(128 * MIB).unwrap();
         assert!(first.reserve(300 * MIB).is_err() && second.reserve(300 * MIB).is_err());
 
-        let mut second_waits = pin!(second.wait());
+        let mut second_waits = pin!(second.wait(Turn::Last));
         {
-            let mut first_waits = pin!(first.wait());
+            let mut first_waits = pin!(first.wait(Turn::Last));
             assert!(first_waits.as_mut().now_or_never().is_none());
             assert!(second_waits.as_mut().now_or_never().is_none());
             assert!(first_waits.now_or_never().is_some());
@@ -219,7 +245,7 @@ mod tests {
             allowance
         });
 
-        let mut waits = [&first, &second, &third].map(|run| Box::pin(run.wait()));
+        let mut waits = [&first, &second, &third].map(|run| Box::pin(run.wait(Turn::Last)));
         assert!(waits.iter_mut().all(|wait| wait.now_or_never().is_none()));
         drop(running);
         let finished = waits.each_mut().map(|wait| wait.now_or_never().is_some());
@@ -227,13 +253,43 @@ mod tests {
 
         // The second run is already waiting for its memory, but the third is still in line.
         first.reserve(200 * MIB).unwrap_err();
-        let mut first_waits_again = pin!(first.wait());
+        let mut first_waits_again = pin!(first.wait(Turn::Next));
         assert!(first_waits_again.as_mut().now_or_never().is_none());
         assert!(waits[1].as_mut().now_or_never().is_some());
         assert!(waits[2].as_mut().now_or_never().is_none());
 
         lock(&second.permit).take();
         assert!(first_waits_again.now_or_never().is_some());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn waits_of_one_request_share_a_time_limit_even_with_a_new_allowance() {
+        let clock = TokioClock::start();
+        let limit = Duration::from_secs(60);
+        let pool = pool();
+        let mut waited = WaitTime::default();
+
+        // The request waits 40 seconds as a read, and then again as a transaction.
+        let mut outcomes = Vec::new();
+        for _ in 0..2 {
+            let other = pool.allowance();
+            other.reserve(256 * MIB).unwrap();
+            let allowance = pool.allowance();
+            allowance.reserve(9 * MIB).unwrap_err();
+
+            let began_us = clock.monotonic_us();
+            let wait = async {
+                let is_served = allowance.wait_at_most(&clock, limit, &mut waited).await.is_ok();
+                (is_served, (clock.monotonic_us() - began_us) / 1_000_000)
+            };
+            let run_other = async {
+                clock.sleep(Duration::from_secs(40)).await;
+                drop(other);
+            };
+            let (outcome, ()) = tokio::join!(wait, run_other);
+            outcomes.push(outcome);
+        }
+        assert_eq!(outcomes, [(true, 40), (false, 20)]);
     }
 
     #[test]

@@ -16,6 +16,7 @@ use super::request::{Content, LocatedRequest};
 use super::scheduling::{Bulk, Obstacle, Place, next_place};
 use super::{OPTIMISTIC_REQUESTS_MAX, RequestBatch, StepError};
 use crate::transaction::optimistic::{Interrupt, Lane, NamedKey, OptimisticBatch};
+use crate::working_memory::WaitTime;
 
 impl RequestBatch {
     /// Runs some of the first `count` requests. This node must be the leader of the first key's
@@ -90,7 +91,8 @@ impl RequestBatch {
                 return Ok(BatchProgress { done: progress.done, is_declined: false });
             }
 
-            let waited = Box::pin(self.submission.wait_for_memory(&allowance)).await;
+            let time = &mut self.requests[0].memory_wait;
+            let waited = Box::pin(self.submission.wait_for_memory(&allowance, time)).await;
             waited.map_err(|error| StepError::Failed { count: 1, error })?;
             if self.submission.is_returned_to_origin() {
                 return Ok(BatchProgress::default());
@@ -210,6 +212,10 @@ impl OptimisticBatch for RequestBatch {
         let done = result?;
         self.store_receipt(done, transaction)?;
         Ok(done)
+    }
+
+    fn memory_wait(&mut self) -> &mut WaitTime {
+        &mut self.requests[0].memory_wait
     }
 }
 

@@ -26,6 +26,7 @@ use crate::errors;
 use crate::own_writes::OwnWrite;
 use crate::transaction::optimistic::Interrupt;
 use crate::transaction::submission::Submission;
+use crate::working_memory::WaitTime;
 
 const OVERDUE_ERROR: Value =
     static_error("TRYAGAIN the leader could not finish the request in time; nothing was written");
@@ -49,6 +50,7 @@ pub(crate) struct LocatedRequest {
     /// The size of the reply for which the request was rolled back, if it runs again once there is
     /// memory.
     pub(super) refused_reply_bytes: Option<usize>,
+    pub(super) memory_wait: WaitTime,
     output: Option<RunOutput>,
     /// The total time of the request's runs on this node.
     pub(super) duration_us: u32,
@@ -163,6 +165,7 @@ impl LocatedRequest {
             bulk: Bulk::No,
             rolled_back: None,
             refused_reply_bytes: None,
+            memory_wait: WaitTime::default(),
             output: None,
             duration_us: 0,
         }

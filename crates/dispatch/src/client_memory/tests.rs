@@ -1,37 +1,15 @@
 //! Tests how reservations share the limit and wait for it.
 
-use flin_groups::clock::Sleep;
-use flin_storage::ids::Timestamp;
 use futures::FutureExt as _;
 use tokio::time::{Instant, timeout};
 
 use super::*;
+use crate::test_clock::TokioClock;
 
 const MIB: u64 = 1 << 20;
 
-/// Tokio's clock, which the tests pause.
-struct TokioClock(Instant);
-
-impl Clock for TokioClock {
-    fn now(&self) -> Timestamp {
-        Timestamp(0)
-    }
-
-    fn monotonic_us(&self) -> u64 {
-        self.0.elapsed().as_micros() as u64
-    }
-
-    fn boot_us(&self) -> u64 {
-        self.monotonic_us()
-    }
-
-    fn sleep(&self, duration: Duration) -> Sleep {
-        Box::pin(tokio::time::sleep(duration))
-    }
-}
-
 async fn grow(reservation: &MemoryReservation, bytes: u64) -> Result<(), Exhausted> {
-    let clock = TokioClock(Instant::now());
+    let clock = TokioClock::start();
     reservation.grow_in_turn(Line::Requests, bytes, &clock, WAIT_TIMEOUT).await
 }
 
@@ -77,7 +55,7 @@ async fn request_takes_free_memory_while_another_one_keeps_the_turn() {
 #[tokio::test(start_paused = true)]
 async fn large_reply_does_not_exceed_the_limit() {
     let (memory, requests) = full_of_requests();
-    let clock = TokioClock(Instant::now());
+    let clock = TokioClock::start();
     let reply = memory.reservation();
 
     let mut waits = pin!(reply.grow_in_turn(Line::Replies, 5 * MIB, &clock, WAIT_TIMEOUT));
@@ -89,7 +67,7 @@ async fn large_reply_does_not_exceed_the_limit() {
 #[tokio::test(start_paused = true)]
 async fn large_reply_is_not_overtaken_by_smaller_ones() {
     let (memory, [first, second, _third, _fourth]) = full_of_requests();
-    let clock = TokioClock(Instant::now());
+    let clock = TokioClock::start();
     let reply = memory.reservation();
     let mut waits = pin!(reply.grow_in_turn(Line::Replies, 5 * MIB, &clock, WAIT_TIMEOUT));
     assert!(timeout(Duration::from_secs(1), waits.as_mut()).await.is_err());
@@ -104,7 +82,7 @@ async fn large_reply_is_not_overtaken_by_smaller_ones() {
 #[tokio::test(start_paused = true)]
 async fn large_reply_lets_the_requests_that_hold_its_memory_finish() {
     let (memory, [first, second, _third, _fourth]) = full_of_requests();
-    let clock = TokioClock(Instant::now());
+    let clock = TokioClock::start();
     let large = memory.reservation();
     let mut waits = pin!(large.grow_in_turn(Line::Replies, 5 * MIB, &clock, WAIT_TIMEOUT));
     assert!(waits.as_mut().now_or_never().is_none());
@@ -123,7 +101,7 @@ async fn large_reply_that_waits_too_long_gives_up_its_claim() {
     let memory = ClientMemory::new(16 * MIB);
     let request = memory.reservation();
     request.resize(3 * MIB);
-    let clock = TokioClock(Instant::now());
+    let clock = TokioClock::start();
     let reply = memory.reservation();
 
     assert!(reply.grow_in_turn(Line::Replies, 10 * MIB, &clock, WAIT_TIMEOUT).await.is_err());

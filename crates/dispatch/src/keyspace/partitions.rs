@@ -13,12 +13,13 @@ use flin_data::transaction::MemoryBudget as _;
 use flin_groups::routing::cluster_shard::ClusterShard;
 use flin_storage::ids::PartitionId;
 use futures::future::{TryFutureExt as _, try_join_all};
+use tokio::sync::Mutex;
 
 use super::reply::unexpected;
 use super::{Keyspace, OperationError, Result};
 use crate::Client;
 use crate::client_memory::WAIT_TIMEOUT;
-use crate::working_memory::Allowance;
+use crate::working_memory::{Allowance, WaitTime};
 
 /// How long a scan may occupy its event loop before it starts another page.
 const YIELD_INTERVAL_US: u64 = 500;
@@ -33,6 +34,7 @@ pub(crate) struct VisiblePartitions<'a> {
     next_yield_us: AtomicU64,
     /// The working memory for the names that a listing has collected.
     allowance: Arc<Allowance>,
+    memory_wait: Mutex<WaitTime>,
 }
 
 impl<'a> VisiblePartitions<'a> {
@@ -43,7 +45,8 @@ impl<'a> VisiblePartitions<'a> {
     ) -> Self {
         let next_yield_us = (keyspace.services.clock.monotonic_us() + YIELD_INTERVAL_US).into();
         let allowance = keyspace.services.working_memory.allowance();
-        VisiblePartitions { keyspace, user, shard, next_yield_us, allowance }
+        let memory_wait = Mutex::default();
+        VisiblePartitions { keyspace, user, shard, next_yield_us, allowance, memory_wait }
     }
 
     /// Lets the event loop serve its other clients if the scan has run for a while. Reads from this
@@ -128,7 +131,9 @@ impl Partitions for VisiblePartitions<'_> {
     }
 
     async fn wait_for_memory(&self) -> Result<()> {
-        let waited = self.allowance.wait_at_most(&*self.keyspace.services.clock, WAIT_TIMEOUT);
+        let clock = &*self.keyspace.services.clock;
+        let mut time = self.memory_wait.lock().await;
+        let waited = self.allowance.wait_at_most(clock, WAIT_TIMEOUT, &mut time);
         waited.await.map_err(|error| OperationError::Failed { error, is_write: false })
     }
 

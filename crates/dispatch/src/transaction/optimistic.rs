@@ -33,7 +33,7 @@ use tokio::time::timeout;
 use tokio_util::task::TaskTracker;
 
 use super::submission::Submission;
-use crate::working_memory::{Allowance, WorkingMemory};
+use crate::working_memory::{Allowance, WaitTime, WorkingMemory};
 
 /// The maximum number of transactions that can wait for a shared commit.
 const WAITING_MAX: usize = 4_096;
@@ -97,6 +97,9 @@ pub(crate) trait OptimisticBatch: flin_groups::RequestBatch {
         transaction: &mut Transaction<'_>,
         scheduling: Scheduling,
     ) -> Result<usize, Interrupt>;
+
+    /// Returns how long the first request has waited for working memory.
+    fn memory_wait(&mut self) -> &mut WaitTime;
 }
 
 /// The reason why a run of a request stopped without a reply.
@@ -325,7 +328,11 @@ impl<R: Requests> Runner<R> {
                 let Ok(Some(refused)) = spawn_blocking(run).await else { return };
                 drop(permit);
 
-                match refused.submission.wait_for_memory(&allowance).await {
+                let mut time = *lock(&refused.requests).memory_wait();
+                let waited = refused.submission.wait_for_memory(&allowance, &mut time).await;
+                *lock(&refused.requests).memory_wait() = time;
+
+                match waited {
                     Err(error) => return refused.reply(Err(error)),
                     Ok(()) if refused.submission.is_returned_to_origin() => {
                         return refused.give_back();

@@ -15,7 +15,7 @@ use flin_storage::mutant::{Bug, is_active};
 
 use crate::client_memory::WAIT_TIMEOUT;
 use crate::own_writes::OwnWrites;
-use crate::working_memory::Allowance;
+use crate::working_memory::{Allowance, WaitTime};
 use crate::{Caller, Services};
 
 /// The time limit for running a forwarded request, after which the request is rolled back. The
@@ -190,13 +190,17 @@ impl Submission {
 
     /// Waits until a request whose `allowance` was refused can run again, or has been [returned to
     /// its origin](Submission::is_returned_to_origin).
-    pub(crate) async fn wait_for_memory(&self, allowance: &Allowance) -> Result<(), RequestError> {
+    pub(crate) async fn wait_for_memory(
+        &self,
+        allowance: &Allowance,
+        waited: &mut WaitTime,
+    ) -> Result<(), RequestError> {
         let clock = &*self.services.clock;
         if !self.is_forwarded() {
-            return allowance.wait_at_most(clock, WAIT_TIMEOUT).await;
+            return allowance.wait_at_most(clock, WAIT_TIMEOUT, waited).await;
         }
 
-        if allowance.wait_at_most(clock, FORWARDED_MEMORY_TIMEOUT).await.is_err() {
+        if allowance.wait_at_most(clock, FORWARDED_MEMORY_TIMEOUT, waited).await.is_err() {
             self.return_to_origin();
         }
         Ok(())
