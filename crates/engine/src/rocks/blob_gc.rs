@@ -18,9 +18,10 @@ use std::sync::Mutex;
 use rocksdb::{DB, Options};
 
 use super::files::live_files;
+use super::options::compact_options;
 
 /// The fraction of blob files, oldest first, whose live values automatic compactions copy.
-pub(super) const AGE_CUTOFF: f64 = 0.25;
+const AGE_CUTOFF: f64 = 0.25;
 
 /// The maximum number of consecutive passes that fail to free an old file. One pass is enough
 /// unless the disk is short of space for the copies.
@@ -55,9 +56,22 @@ struct UncountedGarbage {
     passes_left: u32,
 }
 
+impl State {
+    /// Returns the largest fraction of blob files whose live values fit in half of the free space.
+    fn cutoff_max(&self, db: &DB) -> f64 {
+        let file_bytes = file_bytes(db);
+        let live_bytes = file_bytes.saturating_sub(garbage_bytes(db));
+        if live_bytes <= self.free_bytes / 2 {
+            return 1.0;
+        }
+        cutoff_within_free_space(1.0, self.free_bytes, file_bytes)
+    }
+}
+
 impl BlobGc {
     /// Creates the collector, which keeps its marker file in `dir`, and sets the initial cutoff
-    /// in `options` for a database that has the given `blob_files`.
+    /// in `options` for a database that has the given `blob_files`. Their garbage is unknown until
+    /// the database is open, so all their values count as live.
     pub(super) fn configure(
         options: &mut Options,
         dir: &Path,
@@ -72,8 +86,10 @@ impl BlobGc {
         BlobGc { state: Mutex::new(state), marker: dir.join(MARKER) }
     }
 
-    /// Resumes collecting any uncounted garbage that was left before a restart.
+    /// Adjusts the cutoff to the garbage in the open database, and resumes collecting any uncounted
+    /// garbage that was left before a restart.
     pub(super) fn resume(&self, db: &DB) {
+        self.set_cutoff(db, AGE_CUTOFF);
         if self.marker.exists() {
             self.note_dropped_tables(db);
         }
@@ -84,8 +100,22 @@ impl BlobGc {
         self.set_cutoff(db, AGE_CUTOFF);
     }
 
+    /// Compacts the keys `from..to`, and collects as many blob files as the free space allows.
+    pub(super) fn reclaim(&self, db: &DB, from: &[u8], to: &[u8]) {
+        let bytes_before = file_bytes(db);
+        let first_cutoff = self.set_cutoff(db, 1.0);
+        db.compact_range_opt(Some(from), Some(to), &compact_options(self.is_worth_forcing(db)));
+        self.note_used_space(file_bytes(db).saturating_sub(bytes_before));
+
+        // The compaction has counted the dead blobs, which may show that more live ones fit.
+        if self.set_cutoff(db, 1.0) > first_cutoff && self.is_worth_forcing(db) {
+            db.compact_range_opt(Some(from), Some(to), &compact_options(true));
+        }
+        self.set_cutoff(db, AGE_CUTOFF);
+    }
+
     /// Deducts `bytes` from the free space, until the next measurement.
-    pub(super) fn note_used_space(&self, bytes: u64) {
+    fn note_used_space(&self, bytes: u64) {
         let mut state = self.state.lock().expect(POISONED);
         state.free_bytes = state.free_bytes.saturating_sub(bytes);
     }
@@ -94,15 +124,7 @@ impl BlobGc {
     /// fit in half of the free space. Returns the fraction.
     pub(super) fn set_cutoff(&self, db: &DB, wanted: f64) -> f64 {
         let mut state = self.state.lock().expect(POISONED);
-        let file_bytes = file_bytes(db);
-        let live_bytes = file_bytes.saturating_sub(garbage_bytes(db));
-        let cutoff = if state.pauses > 0 {
-            0.0
-        } else if live_bytes <= state.free_bytes / 2 {
-            wanted
-        } else {
-            cutoff_within_free_space(wanted, state.free_bytes, file_bytes)
-        };
+        let cutoff = if state.pauses > 0 { 0.0 } else { wanted.min(state.cutoff_max(db)) };
 
         let option = [("blob_garbage_collection_age_cutoff", &*cutoff.to_string())];
         // If this fails, the next call retries it.
@@ -125,7 +147,7 @@ impl BlobGc {
     /// Returns whether it is worth compacting tables just to collect the blob values that they
     /// refer to. That is the case if the blob files contain enough garbage and there is space to
     /// collect at least one file.
-    pub(super) fn is_worth_forcing(&self, db: &DB) -> bool {
+    fn is_worth_forcing(&self, db: &DB) -> bool {
         let files = file_count(db) as f64;
         let state = self.state.lock().expect(POISONED);
         files * state.cutoff >= 1.0
@@ -153,7 +175,7 @@ impl BlobGc {
     pub(super) fn should_run_pass(&self, db: &DB) -> bool {
         let mut state = self.state.lock().expect(POISONED);
         // Postpone collection while there is not enough space to copy even one file.
-        let has_space = state.free_bytes / 2 >= file_bytes(db) / file_count(db).max(1);
+        let has_space = state.cutoff_max(db) * file_count(db).max(1) as f64 >= 1.0;
         let can_collect = has_space && state.pauses == 0;
         let Some(garbage) = state.uncounted.take_if(|_| can_collect) else { return false };
 

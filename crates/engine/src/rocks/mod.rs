@@ -47,7 +47,7 @@ use self::block_cache::BlockCache;
 use self::flush::flush_despite_backlog;
 use self::large_values::LargeValues;
 pub use self::options::RocksOptions;
-use self::options::{compact_options, db_options, without_wal};
+use self::options::{db_options, without_wal};
 use self::read::{RocksReader, get};
 use self::replacements::{LongLivedReader, Replacements};
 use self::throttle::Throttle;
@@ -273,21 +273,7 @@ impl Engine for RocksEngine {
     }
 
     fn reclaim(&self, from: &[u8], to: &[u8]) {
-        let compact = |is_forced| {
-            self.db.compact_range_opt(Some(from), Some(to), &compact_options(is_forced));
-        };
-        let blob_bytes_before = blob_gc::file_bytes(&self.db);
-        let first_cutoff = self.blob_gc.set_cutoff(&self.db, 1.0);
-        compact(self.blob_gc.is_worth_forcing(&self.db));
-
-        // The compaction has counted the dead blobs, which may show that more live ones fit.
-        let copied_bytes = blob_gc::file_bytes(&self.db).saturating_sub(blob_bytes_before);
-        self.blob_gc.note_used_space(copied_bytes);
-        let cutoff = self.blob_gc.set_cutoff(&self.db, 1.0);
-        if cutoff > first_cutoff && self.blob_gc.is_worth_forcing(&self.db) {
-            compact(true);
-        }
-        self.blob_gc.set_cutoff(&self.db, blob_gc::AGE_CUTOFF);
+        self.blob_gc.reclaim(&self.db, from, to);
     }
 
     fn is_compacting(&self) -> bool {
