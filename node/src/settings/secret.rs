@@ -41,6 +41,9 @@ pub(crate) enum SecretError {
     /// The secret is longer than [`SECRET_BYTES_MAX`].
     #[error("{path} holds {bytes} bytes; a secret can have at most {SECRET_BYTES_MAX}")]
     TooLong { path: PathBuf, bytes: usize },
+    /// The file is too large to be read.
+    #[error("{path} is larger than 1 MiB; a secret can have at most {SECRET_BYTES_MAX} bytes")]
+    Huge { path: PathBuf },
     /// The secret contains a character that is not allowed in a header.
     #[error(
         "{path} holds a character that is not visible ASCII; use letters, digits and \
@@ -149,6 +152,9 @@ fn read_secret(path: &Path) -> Result<String, SecretError> {
         Ok(text) => check_text(text.as_bytes().trim_ascii(), path),
         Err(error) if error.kind() == ErrorKind::InvalidData => {
             Err(SecretError::NotVisibleAscii { path: path.to_owned() })
+        }
+        Err(error) if error.kind() == ErrorKind::FileTooLarge => {
+            Err(SecretError::Huge { path: path.to_owned() })
         }
         Err(source) => Err(SecretError::Unreadable { path: path.to_owned(), source }),
     }
@@ -291,9 +297,7 @@ mod tests {
     fn huge_file_is_rejected_by_its_size() {
         let file = tempfile::NamedTempFile::new().unwrap();
         file.as_file().set_len(3 << 30).unwrap();
-        let Err(SecretError::Unreadable { source, .. }) = read_secret(file.path()) else {
-            panic!()
-        };
-        assert!(source.to_string().contains("larger than 1 MiB"), "{source}");
+        let error = read_secret(file.path()).unwrap_err().to_string();
+        assert!(error.contains("is larger than 1 MiB; a secret can have at most"), "{error}");
     }
 }

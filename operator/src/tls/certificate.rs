@@ -76,7 +76,7 @@ pub(super) fn pem_file(secret: &Secret, key: &str) -> Result<String, String> {
 
     // The text is compared with stored certificates, which end in exactly one line break.
     match text.trim_end_matches(['\r', '\n']) {
-        "" => Err(format!("the key {key} is missing, or is not PEM in UTF-8: add it")),
+        "" => Err(format!("the key {key} is missing, or is not PEM text: add it")),
         pem => Ok(format!("{pem}\n")),
     }
 }
