@@ -8,6 +8,7 @@
 //! other Flin crate. Its waits therefore block the thread. An async test whose other tasks must
 //! keep running polls [`Process::try_wait`] instead.
 
+mod cgroup;
 pub mod http;
 pub mod log;
 pub mod node;
@@ -16,6 +17,7 @@ mod process;
 mod tree;
 mod wait;
 
+pub use cgroup::Cgroup;
 pub use ports::{free_ports, free_ports_from};
 pub use process::Process;
 pub use rustix::process::{Pid, Signal};

@@ -1,12 +1,14 @@
 //! Runs a row's workload against a cluster.
 
 use std::process::Command;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 use flin_bench::bullmq::{Backend, Jobs};
 use flin_bench::load;
 use flin_bench::output;
+use tokio::runtime::Handle;
 
 use super::Options;
 use super::generator::{Generator, KEYS, VALUE_BYTES};
@@ -22,7 +24,8 @@ pub(super) const QUOTA_CONNECTIONS: usize = 48;
 pub(super) struct Clients<'a> {
     row: &'a Row,
     options: &'a Options,
-    generator: Option<Generator>,
+    generator: Option<Arc<Generator>>,
+    runtime: Handle,
 }
 
 /// The result of a run.
@@ -36,10 +39,12 @@ pub(super) struct Outcome {
 impl<'a> Clients<'a> {
     pub(super) fn new(row: &'a Row, options: &'a Options) -> Self {
         let generator = match row.load {
-            Load::Requests { template, pipeline } => Some(Generator::new(template, pipeline)),
+            Load::Requests { template, pipeline } => {
+                Some(Generator::new(template, pipeline).into())
+            }
             _ => None,
         };
-        Clients { row, options, generator }
+        Clients { row, options, generator, runtime: Handle::current() }
     }
 
     /// Runs the workload through the first `connected` nodes. A framework connects to just one of
@@ -59,11 +64,11 @@ impl<'a> Clients<'a> {
             Load::Requests { .. } => {
                 let addresses = (0..connected).cycle().map(|node| nodes.resp_address(node));
                 let addresses: Vec<_> = addresses.take(connections).collect();
-                let generator =
-                    self.generator.as_ref().expect("a request workload has a generator");
+                let generator = self.generator.clone().expect("a request workload has a generator");
 
                 let began = Instant::now();
-                let counts = generator.run(&addresses, Duration::from_secs(seconds.into()))?;
+                let run = generator.run(addresses, Duration::from_secs(seconds.into()));
+                let counts = self.runtime.block_on(self.runtime.spawn(run))??;
                 let per_second = counts.succeeded as f64 / began.elapsed().as_secs_f64();
                 Ok(Outcome { per_second, completed: counts.succeeded, failed: counts.failed })
             }

@@ -5,16 +5,22 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
+use flin_kit::Cgroup;
 use flin_proto::admin::Cluster;
 
 use super::clients::{Clients, fill};
-use super::quota::Quota;
 use super::report::Sample;
 use super::rows::{History, Shape};
 use crate::loopback::admin::{Admin, is_balanced};
 use crate::loopback::nodes::Nodes;
 use crate::loopback::process::{Usage, await_idle};
 use crate::loopback::sibling_binary;
+
+/// The percentage of a core that each node gets in the benchmark runs that have a CPU quota.
+pub(super) const QUOTA_PERCENT: u32 = 13;
+
+/// The quota's period. A short period keeps a throttled node's pauses far below any timeout.
+const QUOTA_PERIOD: Duration = Duration::from_millis(20);
 
 /// How long the load runs before nodes are added.
 const LOAD_BEFORE_SCALING_SECONDS: u32 = 30;
@@ -29,7 +35,7 @@ pub(super) struct MeasuredCluster {
     pub(super) gather_seconds: Option<u64>,
     // Field order matters: the nodes must exit before their cgroups are removed.
     nodes: Nodes,
-    quotas: Vec<Quota>,
+    quotas: Vec<Cgroup>,
     admin: Admin,
 }
 
@@ -74,7 +80,10 @@ impl MeasuredCluster {
 
     /// Limits each node to a fraction of a core.
     pub(super) fn limit(&mut self) -> Result<()> {
-        self.quotas = self.nodes.processes().into_iter().map(Quota::new).collect::<Result<_>>()?;
+        let quota = QUOTA_PERIOD * QUOTA_PERCENT / 100;
+        for process in self.nodes.processes() {
+            self.quotas.push(Cgroup::limit_cpu(process, quota, QUOTA_PERIOD)?);
+        }
         Ok(())
     }
 

@@ -5,13 +5,16 @@
 //! is a random key number that is fixed for the whole request, `^` is a number below 8 that is
 //! fixed for the whole request, `@` is a value, and `~` is a space.
 
-use std::io::{BufRead as _, BufReader, Write as _};
-use std::net::TcpStream;
-use std::time::{Duration, Instant};
+use std::sync::Arc;
+use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use flin_bench::load::closed_loop::{ClosedLoop, Requester, Response};
 use rand::rngs::SmallRng;
 use rand::{Rng as _, SeedableRng as _};
+use tokio::io::{AsyncBufRead, AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
+use tokio::net::TcpStream;
+use tokio::time::timeout;
 
 /// The number of keys and the value size.
 pub(super) const KEYS: u32 = 100_000;
@@ -27,6 +30,14 @@ pub(super) struct Generator {
     pipelines: Vec<Vec<u8>>,
     requests_per_pipeline: usize,
     commands_per_request: usize,
+}
+
+/// A connection with one pipeline in flight.
+struct Client {
+    socket: BufReader<TcpStream>,
+    generator: Arc<Generator>,
+    next: usize,
+    counts: Counts,
 }
 
 /// The request counts of a run.
@@ -50,46 +61,50 @@ impl Generator {
 
     /// Opens a connection to each of `addresses`, and keeps one pipeline in flight on each for
     /// `duration`.
-    pub(super) fn run(&self, addresses: &[String], duration: Duration) -> Result<Counts> {
-        let end = Instant::now() + duration;
-        std::thread::scope(|scope| {
-            let spawn = |address| scope.spawn(move || self.send_until(address, end));
-            let connections: Vec<_> =
-                addresses.iter().map(|address| spawn(address.as_str())).collect();
+    pub(super) async fn run(
+        self: Arc<Self>,
+        addresses: Vec<String>,
+        duration: Duration,
+    ) -> Result<Counts> {
+        let mut clients = Vec::new();
+        for address in addresses {
+            let socket = TcpStream::connect(&address).await;
+            let socket = BufReader::new(socket.with_context(|| format!("connect to {address}"))?);
+            socket.get_ref().set_nodelay(true)?;
 
-            let mut total = Counts::default();
-            for connection in connections {
-                let counts = connection.join().expect("a connection does not panic")?;
-                total.succeeded += counts.succeeded;
-                total.failed += counts.failed;
-            }
-            Ok(total)
+            let next = rand::random_range(0..self.pipelines.len());
+            clients.push(Client {
+                socket,
+                generator: self.clone(),
+                next,
+                counts: Counts::default(),
+            });
+        }
+
+        let (_, clients) = ClosedLoop::default().run(clients, duration).await?;
+        Ok(Counts {
+            succeeded: clients.iter().map(|client| client.counts.succeeded).sum(),
+            failed: clients.iter().map(|client| client.counts.failed).sum(),
         })
     }
+}
 
-    fn send_until(&self, address: &str, end: Instant) -> Result<Counts> {
-        let socket =
-            TcpStream::connect(address).with_context(|| format!("connect to {address}"))?;
-        socket.set_nodelay(true)?;
-        socket.set_read_timeout(Some(REPLY_TIMEOUT))?;
+impl Requester for Client {
+    type Error = anyhow::Error;
 
-        let mut replies = BufReader::new(&socket);
-        let mut line = String::new();
-        let mut counts = Counts::default();
-        let mut next = rand::random_range(0..self.pipelines.len());
+    async fn request(&mut self) -> Result<Response> {
+        let Generator { pipelines, requests_per_pipeline, commands_per_request } = &*self.generator;
+        self.next = (self.next + 1) % pipelines.len();
+        self.socket.write_all(&pipelines[self.next]).await?;
 
-        while Instant::now() < end {
-            next = (next + 1) % self.pipelines.len();
-            (&socket).write_all(&self.pipelines[next])?;
-
-            for _ in 0..self.requests_per_pipeline {
-                match read_replies(&mut replies, self.commands_per_request, &mut line)? {
-                    true => counts.succeeded += 1,
-                    false => counts.failed += 1,
-                }
+        for _ in 0..*requests_per_pipeline {
+            let replies = read_replies(&mut self.socket, *commands_per_request);
+            match timeout(REPLY_TIMEOUT, replies).await.context("wait for a reply")?? {
+                true => self.counts.succeeded += 1,
+                false => self.counts.failed += 1,
             }
         }
-        Ok(counts)
+        Ok(Response::Written)
     }
 }
 
@@ -116,21 +131,18 @@ fn encode(template: &str, random: &mut SmallRng) -> String {
 
 /// Reads `count` replies, whose values must not contain line breaks. Returns whether all of them
 /// are free of errors.
-fn read_replies(
-    input: &mut BufReader<impl std::io::Read>,
-    mut count: usize,
-    line: &mut String,
-) -> Result<bool> {
+async fn read_replies(input: &mut (impl AsyncBufRead + Unpin), mut count: usize) -> Result<bool> {
     let mut all_succeeded = true;
+    let mut line = String::new();
     while count > 0 {
         line.clear();
-        ensure!(input.read_line(line)? > 0, "the node closed the connection");
+        ensure!(input.read_line(&mut line).await? > 0, "the node closed the connection");
         count -= 1;
 
         match line.as_bytes() {
             [b'-', ..] => all_succeeded = false,
             [_, b'-', ..] => {}
-            [b'$', ..] => _ = input.skip_until(b'\n')?,
+            [b'$', ..] => _ = input.read_line(&mut line).await?,
             [b'*', ..] => count += line[1..].trim_end().parse::<usize>()?,
             _ => {}
         }
@@ -150,14 +162,13 @@ mod tests {
         assert_eq!(words[2..4], ["ECHO", "b c"]);
     }
 
-    #[test]
-    fn error_within_an_array_fails_only_its_request() {
+    #[tokio::test]
+    async fn error_within_an_array_fails_only_its_request() {
         let replies = "+OK\r\n*2\r\n$-1\r\n-ERR x\r\n*2\r\n$2\r\n-1\r\n:-1\r\n";
-        let mut input = BufReader::new(replies.as_bytes());
-        let mut read = |count| read_replies(&mut input, count, &mut String::new());
+        let mut input = replies.as_bytes();
 
-        assert!(!read(2).unwrap());
-        assert!(read(1).unwrap());
-        assert!(read(1).is_err());
+        assert!(!read_replies(&mut input, 2).await.unwrap());
+        assert!(read_replies(&mut input, 1).await.unwrap());
+        assert!(read_replies(&mut input, 1).await.is_err());
     }
 }

@@ -7,7 +7,6 @@
 mod clients;
 mod cluster;
 mod generator;
-mod quota;
 mod report;
 mod rows;
 

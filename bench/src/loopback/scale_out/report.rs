@@ -4,7 +4,7 @@ use flin_bench::report::{Host, Results, Section, Spread, Table};
 use serde::{Deserialize, Serialize};
 
 use super::clients::{QUOTA_CONNECTIONS, SHARED_CONNECTIONS};
-use super::quota::QUOTA_PERCENT;
+use super::cluster::QUOTA_PERCENT;
 
 /// The results of one benchmark run.
 #[derive(Debug, Serialize, Deserialize)]

@@ -2,15 +2,14 @@
 //! a memory limit that the kernel enforces.
 
 use std::collections::BTreeMap;
-use std::fs;
 use std::net::SocketAddr;
-use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
+use flin_kit::Cgroup;
 use flin_proto::admin::ListPartitionsRequest;
 use flin_resp::Value;
 use futures::future::join_all;
-use rustix::process::Pid;
 use tokio::io::AsyncReadExt as _;
 use tokio::time::{sleep, timeout};
 
@@ -22,7 +21,7 @@ use crate::resp::wire::{Wire, encode};
 const NODES: usize = 3;
 const CLIENTS: usize = 100;
 const DURATION: Duration = Duration::from_secs(600);
-/// A command can wait a minute for memory, and has to wait again after a conflict.
+/// A command can wait a minute for working memory, and another for the memory of its reply.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// The commands of the mix. `OWN` stands for one of a few keys that the clients overwrite.
@@ -46,32 +45,6 @@ const COMMANDS: &[&str] = &[
 /// The starts of the errors with which an overloaded node may answer.
 const OVERLOAD_ERRORS: [&str; 2] = ["TRYAGAIN", "ERR Script exceeded the time limit"];
 
-/// A cgroup that limits the memory of one process. It can only be removed after that process.
-struct MemoryLimit(PathBuf);
-
-impl MemoryLimit {
-    fn new(process: Pid, bytes: u64) -> MemoryLimit {
-        let version_1 = Path::new("/sys/fs/cgroup/memory");
-        let (root, file) = match version_1.is_dir() {
-            true => (version_1, "memory.limit_in_bytes"),
-            false => (Path::new("/sys/fs/cgroup"), "memory.max"),
-        };
-
-        let process = process.as_raw_nonzero().to_string();
-        let group = root.join(format!("flin-test-{process}"));
-        fs::create_dir(&group).expect("SKIPPED: only root may create a cgroup");
-        fs::write(group.join(file), bytes.to_string()).unwrap();
-        fs::write(group.join("cgroup.procs"), process).unwrap();
-        MemoryLimit(group)
-    }
-}
-
-impl Drop for MemoryLimit {
-    fn drop(&mut self) {
-        let _ = fs::remove_dir(&self.0);
-    }
-}
-
 async fn load(address: SocketAddr) {
     let mut wire = Wire::connect(address).await;
     fill(&mut wire, "RPUSH", "list", 1_000_000, 8).await;
@@ -86,31 +59,44 @@ async fn load(address: SocketAddr) {
     }
 }
 
-/// Sends random commands until `end`. Returns each command with whether it was served.
-async fn send_mix(address: SocketAddr, seed: u64, end: Instant) -> Vec<(&'static str, bool)> {
+/// The results of all requests with one command.
+#[derive(Default)]
+struct Tally {
+    served: usize,
+    refused: usize,
+    longest: Duration,
+}
+
+type Tallies = Arc<Mutex<BTreeMap<&'static str, Tally>>>;
+
+/// Sends random commands until `end`, and adds their results to `tallies`.
+async fn send_mix(address: SocketAddr, seed: u64, end: Instant, tallies: Tallies) {
     let mut random = fastrand::Rng::with_seed(seed);
-    let mut outcomes = Vec::new();
     while Instant::now() < end {
         let command = *random.choice(COMMANDS).unwrap();
         let request = command.replace("OWN", &format!("own-{}", random.u8(..8)));
 
         // Decoding the large replies would cost more than producing them.
+        let began = Instant::now();
         let mut wire = Wire::connect(address).await;
         wire.send(format!("{request}\r\nQUIT\r\n")).await;
         let mut reply = Vec::new();
         timeout(REPLY_TIMEOUT, wire.stream.read_to_end(&mut reply)).await.expect(command).unwrap();
 
+        let mut tallies = tallies.lock().unwrap();
+        let tally = tallies.entry(command).or_default();
+        tally.longest = tally.longest.max(began.elapsed());
+
         let start = String::from_utf8_lossy(&reply[..reply.len().min(300)]);
-        match start.strip_prefix('-') {
-            Some(error) => {
-                let is_expected = OVERLOAD_ERRORS.iter().any(|known| error.starts_with(known));
-                assert!(is_expected, "{command}: {error}");
-            }
-            None => assert!(reply.ends_with(b"\r\n+OK\r\n"), "{command} got part of a reply"),
+        if let Some(error) = start.strip_prefix('-') {
+            let is_expected = OVERLOAD_ERRORS.iter().any(|known| error.starts_with(known));
+            assert!(is_expected, "{command}: {error}");
+            tally.refused += 1;
+        } else {
+            assert!(reply.ends_with(b"\r\n+OK\r\n"), "{command} got part of a reply");
+            tally.served += 1;
         }
-        outcomes.push((command, !start.starts_with('-')));
     }
-    outcomes
 }
 
 /// Repeats a plain `SET` until `end`, and returns the longest wait.
@@ -137,28 +123,31 @@ async fn run_mix(memory: &'static str, mebibytes: u64) {
     // The limits are declared first, so that they are dropped after the nodes.
     let mut limits = Vec::new();
     let (cluster, address) = start(NODES, memory).await;
-    limits.extend((0..NODES).map(|node| MemoryLimit::new(cluster.pid(node), mebibytes << 20)));
+    for node in 0..NODES {
+        let process = cluster.pid(node).as_raw_nonzero().get().cast_unsigned();
+        limits.push(Cgroup::limit_memory(process, mebibytes << 20).unwrap());
+    }
     load(address).await;
 
     let first_term = term(&cluster).await;
     let end = Instant::now() + DURATION;
     let address_of = |client: usize| cluster.resp_address(client % NODES).parse().unwrap();
-    let clients =
-        (0..CLIENTS).map(|client| tokio::spawn(send_mix(address_of(client), client as u64, end)));
+    let tallies = Tallies::default();
+    let clients = (0..CLIENTS).map(|client| {
+        tokio::spawn(send_mix(address_of(client), client as u64, end, tallies.clone()))
+    });
     let writers = (0..NODES).map(|node| tokio::spawn(send_small_writes(address_of(node), end)));
-    let (outcomes, waits) = tokio::join!(join_all(clients), join_all(writers));
+    let (clients, waits) = tokio::join!(join_all(clients), join_all(writers));
+    clients.into_iter().for_each(Result::unwrap);
 
-    let mut counts = BTreeMap::<_, [usize; 2]>::new();
-    for (command, is_served) in outcomes.into_iter().flat_map(Result::unwrap) {
-        counts.entry(command).or_default()[usize::from(is_served)] += 1;
-    }
-    for (command, [refused, served]) in &counts {
-        eprintln!("{served:5} served, {refused:5} refused: {command}");
+    let tallies = std::mem::take(&mut *tallies.lock().unwrap());
+    for (command, Tally { served, refused, longest }) in &tallies {
+        eprintln!("{served:5} served, {refused:5} refused, within {longest:6.1?}: {command}");
     }
     let waits: Vec<_> = waits.into_iter().map(Result::unwrap).collect();
     eprintln!("the longest wait of a SET through each node: {waits:.1?}");
 
-    assert!(counts.values().all(|[_, served]| *served > 0), "a command was never served");
+    assert!(tallies.values().all(|tally| tally.served > 0), "a command was never served");
     assert_eq!(term(&cluster).await, first_term, "there was an election");
     assert_peak(&cluster, NODES, mebibytes as f64).await;
 }
