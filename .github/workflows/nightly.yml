@@ -31,7 +31,7 @@ jobs:
           fetch-depth: 0
           persist-credentials: false
       - uses: ./.github/actions/prepare
-      - run: cargo xtask test --long --restart --deny-skips ${{ inputs.options }}
+      - run: cargo xtask test --long --restart ${{ inputs.options }}
       - uses: actions/upload-artifact@v4
         if: failure()
         with:
@@ -52,4 +52,4 @@ jobs:
         with:
           # Matches `rust-version` in Cargo.toml.
           rust: "1.89"
-      - run: cargo xtask test --only unit-tests --deny-skips
+      - run: cargo xtask test --only unit-tests

@@ -30,7 +30,7 @@ jobs:
           fetch-depth: 0
           persist-credentials: false
       - uses: ./.github/actions/prepare
-      - run: cargo xtask test --deny-skips
+      - run: cargo xtask test
       - uses: actions/upload-artifact@v4
         if: failure()
         with:

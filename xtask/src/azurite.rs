@@ -10,14 +10,13 @@ use crate::progress::Step;
 use crate::shell::Run;
 use crate::workspace::Workspace;
 
-/// The environment variable that tells tests where Azurite is. If it is unset, those tests are
-/// skipped.
+/// The environment variable that tells tests where Azurite is. If it is unset, those tests fail.
 const VARIABLE: &str = "TEST_AZURITE";
 
-/// Installs Azurite, or warns that its tests are skipped.
+/// Installs Azurite, or warns that its tests will fail.
 pub(crate) fn ensure(workspace: &Workspace, step: &Step) -> Result<()> {
     if let Err(error) = packages(workspace)?.install(step) {
-        step.warn(&error, "Tests that need Azurite are skipped");
+        step.warn(&error, "Tests that need Azurite will fail");
     }
     Ok(())
 }

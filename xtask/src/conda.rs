@@ -2,7 +2,7 @@
 //!
 //! Some packages, such as RocksDB and Kubernetes, only save time, and are compiled from source if
 //! conda-forge is not available. The rest are test tools that are missing or outdated in Debian.
-//! The tests that need them are skipped if conda-forge is not available.
+//! The tests that need them fail if conda-forge is not available.
 
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
@@ -14,8 +14,8 @@ use crate::progress::Step;
 use crate::shell::{Run, find, run};
 use crate::workspace::{Workspace, fill_once, is_filled};
 
-/// The environment variable that tells tests where the servers are. If it is unset, those tests are
-/// skipped.
+/// The environment variable that tells tests where the servers are. If it is unset, those tests
+/// fail.
 const SERVERS_VARIABLE: &str = "TEST_SERVERS";
 
 /// The advice shown to the user when the tools are missing.
@@ -61,7 +61,7 @@ pub(crate) fn ensure(workspace: &Workspace, step: &Step) -> Result<()> {
         Ok(true) => {}
         Ok(false) => step.note("cached"),
         Err(error) => {
-            step.warn(&error, "Tests that need Redis 8, Valkey, S3 or a linter are skipped")
+            step.warn(&error, "Tests that need Redis 8, Valkey, S3 or a linter will fail")
         }
     }
     Ok(())

@@ -120,21 +120,22 @@ fn dir(workspace: &Workspace) -> PathBuf {
     workspace.root.join("console")
 }
 
-/// Counts the test results in Test Anything Protocol (TAP) output.
+/// Counts the test results in Test Anything Protocol (TAP) output. A skipped test has failed.
 fn read_tap(log: &str) -> Tests {
-    let failed = log.lines().filter_map(|line| line.strip_prefix("not ok ")?.split_once(" - "));
-    let failures: Vec<_> =
-        failed.map(|(_, name)| Failure::new(format!("console: {name}"), "")).collect();
-
-    let ok = log.lines().filter_map(|line| line.strip_prefix("ok ")?.split_once(" - "));
-    let (skipped, passed): (Vec<_>, Vec<_>) =
-        ok.map(|(_, name)| format!("console: {name}")).partition(|name| name.contains(" # SKIP"));
+    let mut passed = 0;
+    let mut failures = Vec::new();
+    for (verdict, name) in log.lines().filter_map(|line| line.split_once(" - ")) {
+        if verdict.starts_with("ok ") && !name.contains(" # SKIP") {
+            passed += 1;
+        } else if verdict.starts_with("ok ") || verdict.starts_with("not ok ") {
+            failures.push(Failure::new(format!("console: {name}"), ""));
+        }
+    }
 
     Tests {
-        passed: passed.len(),
+        passed,
         failed: failures.len(),
         failures,
-        skipped,
         programs: log.lines().filter(|line| line.starts_with("# tests ")).count(),
         ..Tests::default()
     }
@@ -150,6 +151,6 @@ mod tests {
         assert_eq!((tests.passed, tests.failed, tests.programs), (2, 1, 1));
         assert_eq!(tests.failures, [Failure::new("console: b - c", "")]);
         let tests = read_tap("ok 1 - a # SKIP no browser\n1..1\n# tests 1\n");
-        assert_eq!((tests.passed, tests.skipped), (0, vec!["console: a # SKIP no browser".into()]));
+        assert_eq!((tests.passed, tests.failed), (0, 1));
     }
 }

@@ -1,9 +1,8 @@
 //! Runs tests and counts their results by parsing the output of Rust's test harness or of our
 //! end-to-end scenarios.
 //!
-//! The harness cannot skip a test once it has started. A test that lacks a server or a permission
-//! therefore panics with `SKIPPED: reason`, and this module counts it as skipped. Such tests are
-//! also marked as ignored, so that a plain `cargo test` does not run them.
+//! No test is skipped. A test that lacks a server or a permission fails, and so does an ignored
+//! test that no stage runs.
 
 use std::fmt;
 use std::ops::AddAssign;
@@ -22,9 +21,6 @@ const SILENCE_TIMEOUT: Duration = Duration::from_secs(600);
 /// stage keeps the CPU busy for 20 minutes.
 const SILENCE_TIMEOUT_AT_IDLE_PRIORITY: Duration = Duration::from_secs(3_600);
 
-/// The prefix of a skipped test's panic message.
-const SKIPPED: &str = "SKIPPED: ";
-
 /// The prefix of the `#[ignore]` reason of tests that run in the long tier.
 const LONG: &str = "long: ";
 
@@ -34,8 +30,6 @@ pub(crate) struct Tests {
     pub(crate) passed: usize,
     pub(crate) failed: usize,
     pub(crate) failures: Vec<Failure>,
-    /// The name of each test that could not run, along with the reason.
-    pub(crate) skipped: Vec<String>,
     /// The number of test binaries that reported a result. If it is 0, nothing ran, regardless of
     /// the other counts.
     pub(crate) programs: usize,
@@ -65,12 +59,14 @@ impl Tests {
         Self { passed: 1, programs: 1, ..Self::default() }
     }
 
-    /// Returns whether some tests ran, and none failed, were skipped or remain to be run.
+    fn add_failure(&mut self, name: impl Into<String>, cause: impl Into<String>) {
+        self.failed += 1;
+        self.failures.push(Failure::new(name, cause));
+    }
+
+    /// Returns whether some tests ran, and none failed or remain to be run.
     pub(crate) fn have_all_passed(&self) -> bool {
-        self.programs > 0
-            && self.failed == 0
-            && self.skipped.is_empty()
-            && self.not_begun.is_empty()
+        self.programs > 0 && self.failed == 0 && self.not_begun.is_empty()
     }
 }
 
@@ -82,19 +78,12 @@ impl AddAssign<&Tests> for Tests {
         self.passed_earlier += other.passed_earlier;
         self.not_begun.extend(other.not_begun.iter().cloned());
         self.failures.extend(other.failures.iter().cloned());
-        self.skipped.extend(other.skipped.iter().cloned());
     }
 }
 
 impl fmt::Display for Tests {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(
-            f,
-            "{} passed, {} failed, {} skipped",
-            self.passed,
-            self.failed,
-            self.skipped.len()
-        )?;
+        write!(f, "{} passed, {} failed", self.passed, self.failed)?;
         if self.passed_earlier > 0 {
             write!(f, ", {} passed earlier", self.passed_earlier)?;
         }
@@ -112,7 +101,7 @@ pub(crate) fn read(log: &str) -> Tests {
         } else if let Some((name, reason)) =
             parse_ignored(line).filter(|(_, why)| !why.starts_with(LONG))
         {
-            tests.skipped.push(format!("{name}: {reason}"));
+            tests.add_failure(name, format!("no stage runs this ignored test: {reason}"));
         }
     }
 
@@ -121,15 +110,6 @@ pub(crate) fn read(log: &str) -> Tests {
     for program in log.split("test result: ") {
         let names = program.lines().filter_map(|line| failure(line.trim()));
         tests.failures.extend(names.map(|name| Failure::new(name, cause(program, name))));
-    }
-
-    // The harness reports skipped tests as failures, so reclassify them.
-    for (name, reason) in skips(log) {
-        if let Some(at) = tests.failures.iter().position(|failure| failure.name == name) {
-            tests.failures.remove(at);
-            tests.failed = tests.failed.saturating_sub(1);
-            tests.skipped.push(format!("{name}: {reason}"));
-        }
     }
     tests
 }
@@ -156,18 +136,10 @@ fn cause(program: &str, name: &str) -> String {
     lines.join("\n").trim().to_owned()
 }
 
-/// Returns the name and reason of each test that panicked with [`SKIPPED`].
-fn skips(log: &str) -> impl Iterator<Item = (&str, &str)> {
-    log.lines().zip(log.lines().skip(1)).filter_map(|(panic, message)| {
-        let (name, _) = panic.strip_prefix("thread '")?.split_once('\'')?;
-        Some((name, message.strip_prefix(SKIPPED)?))
-    })
-}
-
 /// Parses the name and reason from a line like `test soak ... ignored, long: three minutes`.
 fn parse_ignored(line: &str) -> Option<(&str, &str)> {
     let (name, reason) = line.strip_prefix("test ")?.split_once(" ... ignored")?;
-    Some((name, reason.strip_prefix(", ").unwrap_or("it is ignored without a reason")))
+    Some((name, reason.strip_prefix(", ").unwrap_or("it has no reason")))
 }
 
 /// Adds the counts from a line like `ok. 3 passed; 0 failed; 1 ignored; 0 measured; 0 filtered out;
@@ -227,22 +199,15 @@ pub(crate) fn read_scenarios(log: &str) -> Tests {
     while let Some(line) = lines.next() {
         if line.starts_with("ok      ") {
             tests.passed += 1;
-        } else if let Some((name, reason)) =
-            line.strip_prefix("skipped ").and_then(|rest| rest.split_once(' '))
-        {
-            tests.skipped.push(format!("scenario {name}: {}", reason.trim()));
         } else if let Some(rest) = line.strip_prefix("FAILED  ") {
-            tests.failed += 1;
             let name = rest.split("  ").next().unwrap_or(rest);
             let error: Vec<_> =
                 lines.clone().map_while(|line| line.strip_prefix("        ")).collect();
-            tests
-                .failures
-                .push(Failure::new(format!("scenario {}", name.trim()), error.join("\n")));
+            tests.add_failure(format!("scenario {}", name.trim()), error.join("\n"));
         }
     }
 
-    tests.programs = usize::from(tests.passed + tests.failed + tests.skipped.len() > 0);
+    tests.programs = usize::from(tests.passed + tests.failed > 0);
     tests
 }
 
@@ -281,7 +246,6 @@ fn run_and_count(tests: Run, step: &Step, read: fn(&str) -> Tests) -> Result<Tes
     // Failed tests make the command fail too. If it failed without any failed test, something else
     // went wrong.
     match result {
-        Err(_) if counts.failed == 0 && only_skips_failed(&log) => Ok(counts),
         Err(error) if counts.failed == 0 => Err(match unfinished(&log)[..] {
             [] => error,
             ref names => error.context(format!("still running: {}", names.join(", "))),
@@ -294,18 +258,6 @@ fn run_and_count(tests: Run, step: &Step, read: fn(&str) -> Tests) -> Result<Tes
         }
         Ok(()) => Ok(counts),
     }
-}
-
-/// Returns whether cargo failed only because of skipped tests, meaning that no test binary crashed
-/// or hung before printing its results.
-fn only_skips_failed(log: &str) -> bool {
-    let count = |start: &str| log.lines().filter(|line| line.trim().starts_with(start)).count();
-    let failed_programs = count("error: test failed") + count("error: doctest failed");
-    let has_ended = log.lines().any(|line| {
-        line.starts_with("error: ")
-            && (line.ends_with(" target failed:") || line.ends_with(" targets failed:"))
-    });
-    has_ended && failed_programs == count("test result: FAILED")
 }
 
 #[cfg(test)]
@@ -333,7 +285,7 @@ test result: ok. 2 passed; 0 failed; 0 ignored; 0 measured; 0 filtered out; fini
     #[test]
     fn results_of_all_test_binaries_are_summed() {
         let tests = read(LOG);
-        assert_eq!((tests.passed, tests.failed, tests.skipped.len(), tests.programs), (3, 1, 0, 2));
+        assert_eq!((tests.passed, tests.failed, tests.programs), (3, 1, 2));
         assert_eq!(tests.failures, [Failure::new("apply::expired_key_is_absent", "")]);
     }
 
@@ -388,41 +340,15 @@ test result: FAILED. 0 passed; 3 failed
         assert_eq!(read(&format!("{PANIC_LOG}{other}")).failures, expected);
     }
 
-    const SKIP_LOG: &str = "\
-test s3::upload ... FAILED
-test folder::upload ... ok
-
-failures:
-
----- s3::upload stdout ----
-
-thread 's3::upload' (17) panicked at tests/it/s3.rs:27:13:
-SKIPPED: rclone is missing
-
-test result: FAILED. 1 passed; 1 failed; 0 ignored; 0 measured; 0 filtered out; finished in 0.00s
-
-error: test failed, to rerun pass `-p flin-backup --test it`
-";
-
     #[test]
-    fn skipped_test_has_neither_passed_nor_failed() {
-        let tests = read(SKIP_LOG);
-        assert_eq!((tests.passed, tests.failed, tests.failures.len()), (1, 0, 0));
-        assert_eq!(tests.skipped, ["s3::upload: rclone is missing"]);
-    }
-
-    #[test]
-    fn ignored_test_is_skipped_unless_the_long_tier_runs_it() {
+    fn ignored_test_fails_unless_the_long_tier_runs_it() {
         let log = "test a ... ignored\ntest b ... ignored, flaky\ntest c ... ignored, long: slow\n";
-        assert_eq!(read(log).skipped, ["a: it is ignored without a reason", "b: flaky"]);
-    }
-
-    #[test]
-    fn skip_does_not_hide_a_binary_that_crashed_or_was_killed() {
-        assert!(only_skips_failed(&format!("{SKIP_LOG}error: 1 target failed:\n")));
-        assert!(!only_skips_failed(SKIP_LOG));
-        let crash = "error: test failed, to rerun pass `-p flin-node --lib`\n";
-        assert!(!only_skips_failed(&format!("{SKIP_LOG}{crash}error: 2 targets failed:\n")));
+        let tests = read(log);
+        let expected = [
+            Failure::new("a", "no stage runs this ignored test: it has no reason"),
+            Failure::new("b", "no stage runs this ignored test: flaky"),
+        ];
+        assert_eq!((tests.failed, tests.failures), (2, expected.to_vec()));
     }
 
     #[test]
@@ -447,14 +373,12 @@ error: test failed, to rerun pass `-p flin-backup --test it`
     fn scenarios_are_counted() {
         let log = "$ `flin-e2e run`\nok      install                 2.1 s  all is there\n\
                    FAILED  durability             60.0 s  50,000 keys survive\n        why\n\
-                   skipped backup-settings      rclone is missing\n\
                    FAILED  clean up\n";
         let tests = read_scenarios(log);
         assert_eq!((tests.passed, tests.failed, tests.programs), (1, 2, 1));
         let failures =
             [Failure::new("scenario durability", "why"), Failure::new("scenario clean up", "")];
         assert_eq!(tests.failures, failures);
-        assert_eq!(tests.skipped, ["scenario backup-settings: rclone is missing"]);
         assert_eq!(read_scenarios("could not connect").programs, 0);
     }
 

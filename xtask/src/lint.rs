@@ -1,6 +1,6 @@
 //! Static checks: formatting, clippy, dependencies and workflows.
 
-use anyhow::Result;
+use anyhow::{Context, Result};
 
 use crate::cargo::cargo;
 use crate::conda;
@@ -35,21 +35,17 @@ pub(crate) fn workflows(workspace: &Workspace, step: &Step) -> Result<Tests> {
     run_linter(workspace, step, "actionlint", files_below(&workspace.root.join(WORKFLOWS))?)
 }
 
-/// Runs a linter from conda-forge. It counts as one test, which is skipped if the linter is
-/// missing.
+/// Runs a linter from conda-forge. It counts as one test.
 fn run_linter(
     workspace: &Workspace,
     step: &Step,
     linter: &str,
     arguments: impl IntoIterator<Item: AsRef<std::ffi::OsStr>>,
 ) -> Result<Tests> {
-    let tests = Tests { programs: 1, ..Tests::default() };
-    let Some(programs) = conda::programs(workspace) else {
-        let skipped = vec![format!("{linter}: not installed; {}", conda::INSTALL_HINT)];
-        return Ok(Tests { skipped, ..tests });
-    };
+    let programs = conda::programs(workspace)
+        .with_context(|| format!("{linter} is not installed; {}", conda::INSTALL_HINT))?;
     run(programs.join(linter)).dir(&workspace.root).args(arguments).logged(step.log())?;
-    Ok(Tests { passed: 1, ..tests })
+    Ok(Tests::one_passed())
 }
 
 #[cfg(test)]

@@ -362,7 +362,6 @@ mod tests {
             Err(anyhow!("it has crashed")),
             Ok(Tests::default()),
             Ok(Tests { failed: 1, ..pass().unwrap() }),
-            Ok(Tests { skipped: vec!["no rclone".into()], ..pass().unwrap() }),
             Ok(Tests { not_begun: vec!["2".into()], ..pass().unwrap() }),
         ];
         for result in results {

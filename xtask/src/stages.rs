@@ -52,18 +52,12 @@ struct Row {
 #[derive(Debug)]
 pub(crate) struct Stages<'a> {
     progress: &'a Progress,
-    denies_skips: bool,
     rows: Mutex<Vec<Row>>,
 }
 
 impl<'a> Stages<'a> {
     pub(crate) fn new(progress: &'a Progress) -> Self {
-        Self { progress, denies_skips: false, rows: Mutex::default() }
-    }
-
-    /// Sets whether a skipped test fails its stage.
-    pub(crate) fn denying_skips(self, denies_skips: bool) -> Self {
-        Self { denies_skips, ..self }
+        Self { progress, rows: Mutex::default() }
     }
 
     /// Runs a stage that contains no tests. Returns whether it passed.
@@ -127,16 +121,10 @@ impl<'a> Stages<'a> {
     }
 
     fn check_results(&self, tests: &Tests) -> Result<()> {
-        let Tests { failed, failures, skipped, programs, not_begun, .. } = tests;
+        let Tests { failed, failures, programs, not_begun, .. } = tests;
         let names: Vec<_> = failures.iter().map(|failure| failure.name.as_str()).collect();
         ensure!(*failed == 0, "{failed} tests failed:\n  {}", names.join("\n  "));
         ensure!(*programs > 0 || !not_begun.is_empty(), "no test ran");
-        ensure!(
-            skipped.is_empty() || !self.denies_skips,
-            "{} tests were skipped, which --deny-skips forbids:\n  {}",
-            skipped.len(),
-            skipped.join("\n  ")
-        );
         Ok(())
     }
 
@@ -172,15 +160,13 @@ impl<'a> Stages<'a> {
         self.rows().iter().all(|row| row.outcome.has_passed())
     }
 
-    /// Formats the summary: the table of stages, the skipped and failed tests with their causes,
-    /// and the totals.
+    /// Formats the summary: the table of stages, the failed tests with their causes, and the totals.
     fn summary(&self, command: &str) -> String {
         let rows = self.rows();
         let mut text = table(&rows);
 
         let mut all = Tests::default();
         rows.iter().filter_map(|row| row.tests.as_ref()).for_each(|tests| all += tests);
-        text.extend(all.skipped.iter().map(|test| format!("skipped: {test}\n")));
         for (index, failure) in all.failures.iter().enumerate() {
             let _ = writeln!(text, "failed: {}", failure.name);
             if index < CAUSES_MAX {
@@ -220,13 +206,9 @@ fn table(rows: &[Row]) -> String {
             StageOutcome::Stopped => "unfinished: the time is up".to_owned(),
             StageOutcome::NotRun(why) => format!("not run: {why}"),
         };
-        let skipped = match tests.as_ref().map_or(0, |tests| tests.skipped.len()) {
-            0 => String::new(),
-            skipped => format!(", {skipped} skipped"),
-        };
 
         let took = format_duration(*took);
-        let _ = writeln!(text, "{name:<width$}  {took:>7}  {count:>6}  {result}{skipped}");
+        let _ = writeln!(text, "{name:<width$}  {took:>7}  {count:>6}  {result}");
     }
     text
 }
@@ -257,11 +239,6 @@ mod tests {
         Progress::start(&Workspace::open().unwrap())
     }
 
-    fn one_skipped() -> Tests {
-        let skipped = vec!["s3::upload: rclone is missing".into()];
-        Tests { passed: 2, skipped, programs: 1, ..Tests::default() }
-    }
-
     #[test]
     fn last_lines_summarize_the_run() {
         let progress = progress();
@@ -276,7 +253,7 @@ mod tests {
         let summary = stages.summary("test");
         let failure = "failed: a::b\n    panicked at a.rs:1:5:\n    no leader\n\n3 stages in ";
         assert!(summary.contains(failure), "{summary}");
-        assert!(summary.ends_with(", 2 FAILED\ntest: 3 passed, 1 failed, 0 skipped"), "{summary}");
+        assert!(summary.ends_with(", 2 FAILED\ntest: 3 passed, 1 failed"), "{summary}");
         assert!(!stages.passed());
     }
 
@@ -298,24 +275,6 @@ mod tests {
     }
 
     #[test]
-    fn skipped_test_is_counted_and_named_with_its_reason() {
-        let progress = progress();
-        let stages = Stages::new(&progress);
-        assert!(stages.tests("example tests", |_| Ok(one_skipped())));
-        let summary = stages.summary("test");
-        assert!(summary.contains("ok, 1 skipped\nskipped: s3::upload: rclone is missing\n"));
-        assert!(summary.ends_with("all ok\ntest: 2 passed, 0 failed, 1 skipped"), "{summary}");
-    }
-
-    #[test]
-    fn skipped_test_fails_a_run_that_denies_skips() {
-        let progress = progress();
-        let stages = Stages::new(&progress).denying_skips(true);
-        assert!(!stages.tests("example tests", |_| Ok(one_skipped())));
-        assert!(!stages.passed());
-    }
-
-    #[test]
     fn earlier_passes_count_and_unfinished_units_fail_the_run() {
         let progress = progress();
         let stages = Stages::new(&progress);
@@ -330,7 +289,7 @@ mod tests {
         let summary = stages.summary("test");
         assert!(summary.contains("40  passed earlier\n"), "{summary}");
         assert!(summary.contains("not begun in example tests: rollout, upgrade\n"), "{summary}");
-        let totals = ", 2 unfinished\ntest: 0 passed, 0 failed, 0 skipped, 40 passed earlier";
+        let totals = ", 2 unfinished\ntest: 0 passed, 0 failed, 40 passed earlier";
         assert!(summary.ends_with(totals), "{summary}");
     }
 

@@ -4,14 +4,13 @@
 use std::process::Stdio;
 use std::time::Duration;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 use k8s_openapi::api::core::v1::Pod;
 use rustix::process::{Pid, Signal, geteuid, kill_process};
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, BufReader};
 use tokio::process::{Child, Command};
 use tokio::time::timeout;
 
-use super::Skipped;
 use super::machine::docker_output;
 
 /// How long `tcpdump` may take to start.
@@ -28,9 +27,7 @@ impl Capture {
     /// # Errors
     /// Fails if `tcpdump` does not start.
     pub(crate) async fn start(pod: &Pod, port: u16) -> Result<Self> {
-        if !geteuid().is_root() {
-            return Err(Skipped("capturing packets needs root").into());
-        }
+        ensure!(geteuid().is_root(), "capturing packets needs root");
 
         let machine = pod.spec.as_ref().and_then(|spec| spec.node_name.as_ref());
         let machine = machine.context("the pod is not scheduled on any machine")?;

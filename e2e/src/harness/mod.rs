@@ -61,9 +61,3 @@ pub(crate) const OPERATOR_NAMESPACE: &str = "flin-system";
 pub(crate) const OPERATOR: &str = "flin-operator";
 /// The demo cluster's address from outside Kubernetes.
 pub(crate) const DEMO_RESP: &str = "127.0.0.1:6380";
-
-/// The error returned by a scenario that cannot run on this host. It names the missing
-/// prerequisite.
-#[derive(Debug, thiserror::Error)]
-#[error("{0}")]
-pub(crate) struct Skipped(&'static str);

@@ -7,7 +7,6 @@ use std::path::Path;
 use anyhow::{Context, Result};
 use serde_json::{Value, json};
 
-use super::Skipped;
 use super::kubernetes::Kubernetes;
 use super::machine::Machine;
 
@@ -28,10 +27,10 @@ impl S3Server {
     /// Prepares an empty server, which starts once it [has keys](Self::replace_keys).
     ///
     /// # Errors
-    /// Returns [`Skipped`] if rclone is not installed.
+    /// Fails if rclone is not installed.
     pub(crate) async fn new(kubernetes: &Kubernetes) -> Result<Self> {
         let programs = std::env::var_os("TEST_SERVERS")
-            .ok_or(Skipped("rclone is missing; `cargo xtask test` installs it with micromamba"))?;
+            .context("rclone is missing; `cargo xtask test` installs it with micromamba")?;
         let machine = Machine::control_plane(kubernetes).await?;
         let server = Self { address: SocketAddr::new(machine.address().await?, PORT), machine };
         server.remove().await?;

@@ -45,7 +45,7 @@ use clap::Args;
 use tokio::time::{Instant, timeout};
 
 use self::catalog::{SCENARIOS, Scenario, Tier};
-use crate::harness::{Kubernetes, Skipped, await_all_removed};
+use crate::harness::{Kubernetes, await_all_removed};
 
 /// The options of `run`.
 #[derive(Debug, Args)]
@@ -90,7 +90,6 @@ pub(crate) async fn run(kubernetes: &Kubernetes, options: &Options) -> Result<()
     let chosen = chosen(&options.scenario, options.tier)?;
 
     let mut failed = Vec::new();
-    let mut skipped = 0;
     for scenario in &chosen {
         let begin = Instant::now();
         let result = timeout(scenario.time_max, (scenario.run)(kubernetes)).await;
@@ -100,10 +99,6 @@ pub(crate) async fn run(kubernetes: &Kubernetes, options: &Options) -> Result<()
         let seconds = begin.elapsed().as_secs_f64();
         match result {
             Ok(summary) => println!("ok      {:<20} {seconds:6.1} s  {summary}", scenario.name),
-            Err(error) if error.is::<Skipped>() => {
-                println!("skipped {:<20} {error}", scenario.name);
-                skipped += 1;
-            }
             Err(error) => {
                 println!("FAILED  {:<20} {seconds:6.1} s  {}", scenario.name, scenario.about);
                 println!("{}", indented(&format!("{error:?}")));
@@ -123,7 +118,7 @@ pub(crate) async fn run(kubernetes: &Kubernetes, options: &Options) -> Result<()
     let all = chosen.len();
     let seconds = begin.elapsed().as_secs();
     if failed.is_empty() {
-        println!("{} scenarios passed in {seconds} s, {skipped} skipped", all - skipped);
+        println!("{all} scenarios passed in {seconds} s");
         return Ok(());
     }
     bail!("{} of {all} scenarios failed in {seconds} s: {}", failed.len(), failed.join(", "))

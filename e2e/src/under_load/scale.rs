@@ -210,7 +210,8 @@ impl LoadedCluster {
             VOLUME_DELETION_TIMEOUT,
             async || {
                 let pods = self.cluster.pods().await?.len();
-                let volumes = self.count::<PersistentVolumeClaim>().await?;
+                let claims = self.names::<PersistentVolumeClaim>().await?;
+                let volumes = claims.iter().filter(|name| *name != "backups").count();
                 let is_expected = (pods, volumes) == (nodes as usize, nodes as usize);
                 Ok(Poll::when(is_expected, format!("{pods} pods and {volumes} volumes")))
             },
@@ -233,15 +234,15 @@ impl LoadedCluster {
 
         let has_own_certificate =
             self.cluster.get().await?.data["spec"]["tls"]["secretName"].is_string();
-        let secrets = self.count::<Secret>().await? - usize::from(has_own_certificate);
+        let secrets = self.names::<Secret>().await?.len() - usize::from(has_own_certificate);
         // The expected Secrets hold the passwords, the internal state, the CAs, the metrics user
         // and the load's user.
         ensure!(secrets <= 5, "there are {secrets} Secrets, not 5");
         Ok(())
     }
 
-    /// Counts the objects in the namespace, apart from the volume that holds the backups.
-    async fn count<K>(&self) -> Result<usize>
+    /// Lists the names of the objects in the namespace.
+    async fn names<K>(&self) -> Result<Vec<String>>
     where
         K: kube::Resource<DynamicType = (), Scope = NamespaceResourceScope>
             + Clone
@@ -250,8 +251,7 @@ impl LoadedCluster {
     {
         let api = self.cluster.namespace.api::<K>();
         let objects = api.list_metadata(&ListParams::default()).await?.items;
-        let names = objects.into_iter().filter_map(|object| object.metadata.name);
-        Ok(names.filter(|name| name != "backups").count())
+        Ok(objects.into_iter().filter_map(|object| object.metadata.name).collect())
     }
 }
 

@@ -36,7 +36,7 @@ impl SmallDisk {
         let mut mount = Command::new("mount");
         let mounted = mount.args(["-t", "tmpfs", "-o", options, "tmpfs"]).arg(self.path()).output();
         let is_mounted = mounted.is_ok_and(|output| output.status.success());
-        assert!(is_mounted, "SKIPPED: only root may mount a disk");
+        assert!(is_mounted, "only root may mount a disk");
     }
 
     fn path(&self) -> &Path {

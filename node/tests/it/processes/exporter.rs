@@ -45,7 +45,7 @@ async fn redis_exporter_has_data_for_every_panel_of_its_dashboard() {
     let mut command = Command::new("prometheus-redis-exporter");
     command.args(["-redis.addr", &cluster.resp_address(0), "-web.listen-address", &address]);
     let _exporter = Process::start(&mut command, log.path())
-        .expect("SKIPPED: prometheus-redis-exporter is missing; `cargo xtask test` installs it");
+        .expect("prometheus-redis-exporter is missing; `cargo xtask test` installs it");
     let deadline = Instant::now() + TIMEOUT;
     let text = loop {
         match scrape(&address).await {

@@ -315,7 +315,7 @@ async fn wave_of_tls_connections_causes_no_election_and_fails_no_probe() {
     // A node allots a little over a quarter of its open file limit to each client port.
     let maximum = getrlimit(Resource::Nofile).maximum;
     let has_files = maximum.is_none_or(|files| files >= 4 * CONNECTIONS as u64);
-    assert!(has_files, "SKIPPED: the limit of open files is too low for {CONNECTIONS} clients");
+    assert!(has_files, "the limit of open files is too low for {CONNECTIONS} clients");
     setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum }).expect("it is allowed");
 
     // The test harness connects without TLS, so TLS must be optional.

@@ -64,9 +64,6 @@ pub(crate) struct Options {
     /// Run only these scenarios in the kind cluster, separated by commas
     #[arg(long, value_name = "NAME", value_delimiter = ',', conflicts_with_all = ["fast", "only"])]
     scenario: Vec<String>,
-    /// Fail if a test is skipped because the host lacks a prerequisite
-    #[arg(long)]
-    deny_skips: bool,
     /// Run only this package's tests, using the dev profile, which is the fastest to recompile
     #[arg(short, long, conflicts_with_all = ["fast", "long", "only", "scenario"])]
     package: Option<String>,
@@ -120,7 +117,7 @@ pub(crate) fn test(workspace: &Workspace, options: Options) -> Result<ExitCode> 
         units,
         scenarios: options.scenario,
         record: &record,
-        results: Stages::new(&progress).denying_skips(options.deny_skips),
+        results: Stages::new(&progress),
     };
     run.skip_passed();
     run.run_all();

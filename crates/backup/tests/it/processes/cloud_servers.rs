@@ -97,7 +97,7 @@ impl Server {
 
 fn installed(program: &str) -> PathBuf {
     let Some(programs) = std::env::var_os("TEST_SERVERS") else {
-        panic!("SKIPPED: {program} is missing; `cargo xtask test` installs it with micromamba");
+        panic!("{program} is missing; `cargo xtask test` installs it with micromamba");
     };
     Path::new(&programs).join(program)
 }
@@ -114,7 +114,7 @@ fn rclone(directory: &Path, options: &[&str]) -> Command {
 
 fn azurite(directory: &Path) -> Command {
     let Some(program) = std::env::var_os("TEST_AZURITE") else {
-        panic!("SKIPPED: Azurite is missing; `cargo xtask test` installs it with npm");
+        panic!("Azurite is missing; `cargo xtask test` installs it with npm");
     };
     let mut command = Command::new(program);
     command.env("AZURITE_ACCOUNTS", format!("tester:{SECRET}")).current_dir(directory);

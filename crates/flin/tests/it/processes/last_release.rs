@@ -21,7 +21,7 @@ const BOOTSTRAP: &str = r#"{
 fn rejection_message(directory: &Path) -> String {
     let releases = std::env::var_os("RELEASES_DIR").map(PathBuf::from).unwrap_or_default();
     let node = releases.join(VERSION).join("flin-node");
-    assert!(node.is_file(), "SKIPPED: {VERSION} is missing; `cargo xtask test` builds it");
+    assert!(node.is_file(), "{VERSION} is missing; `cargo xtask test` builds it");
     let bootstrap = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&bootstrap, BOOTSTRAP).unwrap();
 

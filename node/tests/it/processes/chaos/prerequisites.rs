@@ -20,9 +20,9 @@ fsfreeze --unfreeze "$directory""#;
 
 /// Skips the test unless a small network and a small disk can be created and removed.
 pub fn require() {
-    assert!(rustix::process::geteuid().is_root(), "SKIPPED: only root may make networks and disks");
+    assert!(rustix::process::geteuid().is_root(), "only root may make networks and disks");
     if let Err(obstacle) = try_shell(CHECK_SCRIPT, &[PREFIX]) {
         let obstacle = obstacle.replace('\n', " ");
-        panic!("SKIPPED: this machine cannot make networks and disks: {obstacle}");
+        panic!("this machine cannot make networks and disks: {obstacle}");
     }
 }

@@ -95,7 +95,7 @@ impl RedisServer {
 fn from_conda(name: &str, path: &str) -> PathBuf {
     let program = env::var_os("TEST_SERVERS").map(|programs| PathBuf::from(programs).join(path));
     program.filter(|program| program.is_file()).unwrap_or_else(|| {
-        panic!("SKIPPED: {name} is missing; `cargo xtask test` installs it with micromamba")
+        panic!("{name} is missing; `cargo xtask test` installs it with micromamba")
     })
 }
 
