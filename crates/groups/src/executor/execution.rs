@@ -157,8 +157,11 @@ impl Execution<'_> {
                 self.run_writes(partition, vec![write], oneshot::channel().0, now_ms)?;
 
                 let (keys_after, _) = self.entry.size_of(partition);
-                keys_left = keys_left.saturating_sub(keys_before.saturating_sub(keys_after));
-                if self.entry.take_has_more_timers(partition) {
+                let removed = keys_before.saturating_sub(keys_after);
+                keys_left = keys_left.saturating_sub(removed);
+
+                let may_have_more_keys = removed >= u64::from(EXPIRED_PER_COMMAND);
+                if self.entry.take_has_more_timers(partition) || may_have_more_keys {
                     self.expiring.partitions.push_back(partition);
                 }
             }

@@ -53,7 +53,7 @@ fn client_write_does_not_wait_for_key_expiry_in_all_partitions() {
         entries.into_iter().flat_map(|entry| Envelope::decode(entry.data).unwrap().sections);
     let writes = sections.flat_map(|section| section.writes().unwrap());
     let are_expirations = writes.map(|write| matches!(write, Write::ExpireDue { .. }));
-    assert_eq!(are_expirations.into_iter().collect::<Vec<_>>(), [true, false, true]);
+    assert_eq!(are_expirations.take(3).collect::<Vec<_>>(), [true, false, true]);
     let keys =
         [PARTITION, OTHER].map(|partition| cluster.wait(groups.read(partition, vec![Read::Count])));
     assert_eq!(keys, [2, 1].map(|count| Ok(vec![Reply::Int(count)])));
@@ -67,7 +67,7 @@ fn removals_of_expired_keys_do_not_pile_up_ahead_of_a_client_write() {
     let expiry = Expiry::In(50);
     let condition = Condition::Always;
     let set = |key| Write::Set { key, value: Bytes::new(), expiry, condition, return_old: false };
-    cluster.wait(groups.write(PARTITION, names(0..5_000).map(set).collect())).unwrap();
+    cluster.wait(groups.write(PARTITION, names(0..20_000).map(set).collect())).unwrap();
     let before = log.last_index(GROUP);
 
     // The executor has several turns after its sweep, but nothing is committed in the meantime.
@@ -85,6 +85,9 @@ fn removals_of_expired_keys_do_not_pile_up_ahead_of_a_client_write() {
         entries.into_iter().flat_map(|entry| Envelope::decode(entry.data).unwrap().sections);
     let mut writes = sections.flat_map(|section| section.writes().unwrap());
     assert_eq!(writes.position(|write| matches!(write, Write::Set { .. })), Some(1));
+
+    // The removals continue without another sweep.
+    assert!(writes.count() >= 19);
     assert_eq!(cluster.wait(groups.read(PARTITION, vec![Read::Count])), Ok(vec![Reply::Int(1)]));
 }
 
