@@ -160,7 +160,7 @@ impl<'a> Stages<'a> {
         self.rows().iter().all(|row| row.outcome.has_passed())
     }
 
-    /// Formats the summary: the table of stages, the failed tests with their causes, and the totals.
+    /// Formats the table of stages, the failed tests with their causes, and the totals.
     fn summary(&self, command: &str) -> String {
         let rows = self.rows();
         let mut text = table(&rows);
