@@ -22,7 +22,7 @@ use flin_commands::Scheduling;
 use flin_data::database::Database;
 use flin_data::operation::Reply;
 use flin_data::transaction::{Abort, Transaction};
-use flin_groups::clock::Clock;
+use flin_groups::clock::{Clock, with_timeout};
 use flin_groups::routing::requests::{RequestError, Requests};
 use flin_groups::transaction::{Coordinator, Plan};
 use flin_storage::mutex::lock;
@@ -33,6 +33,7 @@ use tokio::time::timeout;
 use tokio_util::task::TaskTracker;
 
 use super::submission::Submission;
+use crate::client_memory::WAIT_TIMEOUT;
 use crate::working_memory::{Allowance, WaitTime, WorkingMemory};
 
 /// The maximum number of transactions that can wait for a shared commit.
@@ -319,14 +320,23 @@ impl<R: Requests> Runner<R> {
     fn run_on_dedicated_thread(self: &Arc<Self>, mut txn: QueuedTxn) {
         let runner = self.clone();
         self.tasks.spawn(async move {
+            let acquire = runner.dedicated_threads.acquire();
+            let mut permit = with_timeout(&*runner.clock, WAIT_TIMEOUT, acquire).await;
+            if permit.is_none() {
+                let message = "this node is overloaded: too many slow requests are running";
+                return txn.reply(Err(RequestError::TryLater(message.into())));
+            }
+
             let allowance = txn.working_memory().allowance();
             loop {
-                let permit = runner.dedicated_threads.acquire().await;
                 let on_thread = runner.clone();
                 let budget = allowance.clone();
                 let run = move || pollster::block_on(on_thread.run_alone(txn, &budget));
                 let Ok(Some(refused)) = spawn_blocking(run).await else { return };
-                drop(permit);
+
+                // The next run holds memory, so it must not wait for a thread. The size of the pool
+                // limits the number of such runs.
+                permit.take();
 
                 let mut time = *lock(&refused.requests).memory_wait();
                 let waited = refused.submission.wait_for_memory(&allowance, &mut time).await;
@@ -403,15 +413,31 @@ impl<R: Requests> Runner<R> {
                 self.coordinator.release(committed).await;
             }
             Err(RequestError::TryLater(_)) if allowance.was_refused() => {
-                txns.into_iter().for_each(leave);
+                split_up(txns, scheduling, leave);
             }
             Err(error) if txns.len() == 1 || matches!(error, RequestError::Unknown(_)) => {
                 txns.into_iter().for_each(|txn| txn.reply(Err(error.clone())));
             }
             // Nothing was committed, and only one transaction may be at fault, so retry each alone.
-            Err(_) => txns.into_iter().for_each(leave),
+            Err(_) => split_up(txns, scheduling, leave),
         }
         later
+    }
+}
+
+/// Passes the transactions of a failed commit to `leave`, so that each runs alone.
+///
+/// A forwarded transaction returns from a shared commit to its origin instead. It may be slow and
+/// have no time limit, which only a shared commit would notice. Its sender would then time out and
+/// send it again, while the first run continues.
+fn split_up(txns: Vec<QueuedTxn>, scheduling: Scheduling, mut leave: impl FnMut(QueuedTxn)) {
+    for txn in txns {
+        if scheduling == Scheduling::SharedCommit && txn.submission.is_forwarded() {
+            txn.submission.return_to_origin();
+            txn.give_back();
+        } else {
+            leave(txn);
+        }
     }
 }
 
