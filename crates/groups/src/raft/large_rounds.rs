@@ -55,10 +55,15 @@ impl Worker {
         self.tick < self.slow_until_tick
     }
 
+    /// Returns the number of ticks by which timeouts are extended for a slow node.
+    pub(crate) fn extra_ticks(&self) -> u32 {
+        EXTRA_TIMEOUTS * self.deps.timing.election_ticks
+    }
+
     /// Advances every replica by one tick.
     pub(crate) fn tick_replicas(&mut self) {
         let slow_nodes = self.deps.cluster_view.slow_nodes();
-        let extra_ticks = EXTRA_TIMEOUTS * self.deps.timing.election_ticks;
+        let extra_ticks = self.extra_ticks();
 
         for hosted in self.groups.values_mut() {
             let nodes = &hosted.configuration.nodes;

@@ -169,6 +169,7 @@ impl Worker {
     fn check_executors(&mut self) {
         let mut is_stuck = false;
         let is_irreplaceable = self.is_irreplaceable();
+        let extra_ticks = if self.is_slow() { self.extra_ticks() } else { 0 };
         let queues = self.shared.executors.queues();
         for (queue, watch) in queues.iter().zip(&mut self.executor_watches) {
             let is_needed =
@@ -181,24 +182,26 @@ impl Worker {
                 _ => 0,
             };
 
-            // Allow more time for a long-running request, which would be just as slow on the next
-            // leader, and if there is no other leader.
+            // Allow more time for a long-running request and for large entries, which would be just
+            // as slow on the next leader, and if there is no other leader.
             let ticks = |time: Duration| time.div_duration_f64(self.deps.timing.tick).ceil() as u32;
             let ticks_max = if queue.is_executing() {
                 ticks(EXECUTION_TIMEOUT)
             } else if is_irreplaceable {
                 ticks(SOLE_REPLICA_TIMEOUT)
             } else {
-                2 * self.deps.timing.election_ticks
+                2 * self.deps.timing.election_ticks + extra_ticks
             };
 
-            if watch.stalled_ticks == ticks_max {
+            let was_stuck =
+                std::mem::replace(&mut watch.is_stuck, watch.stalled_ticks >= ticks_max);
+            if watch.is_stuck && !was_stuck {
                 warn!(
                     "the engine is not accepting writes: transferring all leaderships to other \
                        nodes"
                 );
             }
-            if watch.stalled_ticks >= ticks_max {
+            if watch.is_stuck {
                 queue.refuse_requests(&RequestError::NotLeader { leader: None });
                 is_stuck = true;
             }

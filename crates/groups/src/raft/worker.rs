@@ -110,6 +110,8 @@ pub(crate) struct ExecutorWatchdog {
     pub(crate) turns: u64,
     /// The number of ticks for which the executor has had work but has not completed a turn.
     pub(crate) stalled_ticks: u32,
+    /// Whether that was too long as of the last tick.
+    pub(crate) is_stuck: bool,
 }
 
 impl Worker {

@@ -110,3 +110,21 @@ fn leader_is_slow_while_it_sends_a_large_entry_again() {
     (0..ELECTION_TICKS).for_each(|_| cluster.run_tick());
     assert!(cluster.nodes[leader].report().is_slow);
 }
+
+#[test]
+fn executor_gets_more_time_after_a_large_write() {
+    for (bytes, timeouts) in [(1, 2), (LARGE_BYTES, 5)] {
+        let (mut cluster, ..) = TestCluster::start();
+        let leader = cluster.run_with_reports();
+        let written = cluster.nodes[leader].write(Write::set("k", vec![b'x'; bytes]));
+        cluster.wait(written).unwrap();
+
+        cluster.nodes[leader].is_executor_paused = true;
+        let _answer = cluster.nodes[leader].write(Write::set("k", "waits"));
+        let ticks = (0..TICKS_MAX).position(|_| {
+            cluster.run_tick();
+            !cluster.nodes[leader].leads(GROUP)
+        });
+        assert_eq!(ticks.map(|ticks| (ticks + 2) / ELECTION_TICKS), Some(timeouts), "{ticks:?}");
+    }
+}
