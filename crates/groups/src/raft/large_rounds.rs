@@ -8,7 +8,7 @@
 //! depend neither on the Raft thread's progress nor on its links. While a group's leader is on a
 //! slow node, its replicas [tolerate more silence](flin_replica::Replica::tick_patiently). The
 //! tolerance is limited, because the node may fail in the meantime. If its connection breaks, the
-//! tolerance ends at once.
+//! tolerance ends immediately.
 
 use crate::raft::worker::Worker;
 

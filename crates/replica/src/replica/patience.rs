@@ -2,7 +2,7 @@
 //!
 //! A patient follower campaigns later, and a patient leader steps down later when its followers are
 //! silent. Raft's safety does not depend on either timeout, and leases only need a lower bound. A
-//! follower grants votes as early as usual, so it never holds up another replica's election.
+//! follower grants votes as early as usual, so it never delays another replica's election.
 
 use raft::StateRole;
 
