@@ -4,7 +4,6 @@
 use std::ops::Range;
 
 use bytes::Bytes;
-use flin_data::envelope::Envelope;
 use flin_data::operation::{
     AddCondition, Condition, ConsumerGroupWrite, EntryId, Expiry, Kind, MembersWrite, NewEntryId,
     Read, Reply, Score, SortedRange, SortedSetWrite, StartPosition, StreamWrite, Write,
@@ -47,13 +46,11 @@ fn client_write_does_not_wait_for_key_expiry_in_all_partitions() {
     assert_eq!(cluster.wait(written), Ok(Reply::Ok));
     cluster.settle();
 
-    let entries =
-        log.entries(GROUP, before.next(), log.last_index(GROUP).next(), u64::MAX).unwrap();
-    let sections =
-        entries.into_iter().flat_map(|entry| Envelope::decode(entry.data).unwrap().sections);
-    let writes = sections.flat_map(|section| section.writes().unwrap());
+    let writes = cluster.nodes[leader].logged_writes(GROUP, before).into_iter();
     let are_expirations = writes.map(|write| matches!(write, Write::ExpireDue { .. }));
-    assert_eq!(are_expirations.take(3).collect::<Vec<_>>(), [true, false, true]);
+
+    // Each partition has filled its step, so it gets another one, which finds nothing.
+    assert_eq!(are_expirations.collect::<Vec<_>>(), [true, false, true, true, true]);
     let keys =
         [PARTITION, OTHER].map(|partition| cluster.wait(groups.read(partition, vec![Read::Count])));
     assert_eq!(keys, [2, 1].map(|count| Ok(vec![Reply::Int(count)])));
@@ -79,11 +76,7 @@ fn removals_of_expired_keys_do_not_pile_up_ahead_of_a_client_write() {
     assert_eq!(cluster.wait(written), Ok(Reply::Ok));
     cluster.settle();
 
-    let entries =
-        log.entries(GROUP, before.next(), log.last_index(GROUP).next(), u64::MAX).unwrap();
-    let sections =
-        entries.into_iter().flat_map(|entry| Envelope::decode(entry.data).unwrap().sections);
-    let mut writes = sections.flat_map(|section| section.writes().unwrap());
+    let mut writes = cluster.nodes[leader].logged_writes(GROUP, before).into_iter();
     assert_eq!(writes.position(|write| matches!(write, Write::Set { .. })), Some(1));
 
     // The removals continue without another sweep.

@@ -1,7 +1,6 @@
 //! Tests that the requests in a batch run in order, and that a batch that stops early leaves its
 //! remaining requests untouched.
 
-use flin_data::envelope::Envelope;
 use flin_data::operation::{
     AddCondition, End, ExpireCondition, ExpireTime, Expiry, ListRead, ListWrite, Read, Reply,
     Score, SortedRange, SortedSetWrite, WaitFor, WaiterId, WaiterRequest, WaiterStep, Write,
@@ -283,14 +282,10 @@ fn small_batch_waits_for_one_large_batch_and_not_for_all() {
         assert_eq!(cluster.wait(&mut batch.progress), done(1));
     }
 
-    let log = &leader(&cluster).log;
-    let entries = log.entries(GROUP, last.next(), log.last_index(GROUP).next(), u64::MAX).unwrap();
     let mut order = Vec::new();
-    for section in entries.into_iter().flat_map(|e| Envelope::decode(e.data).unwrap().sections) {
-        for write in section.writes().unwrap() {
-            if let Write::Set { value, .. } = write {
-                order.push(value[0]);
-            }
+    for write in leader(&cluster).logged_writes(GROUP, last) {
+        if let Write::Set { value, .. } = write {
+            order.push(value[0]);
         }
     }
     assert_eq!(order, [1, 0, 2, 3, 4]);

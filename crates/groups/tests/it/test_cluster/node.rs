@@ -8,6 +8,7 @@ use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use bytes::Bytes;
+use flin_data::envelope::Envelope;
 use flin_data::handover::Ownership;
 use flin_data::operation::{Read, Reply, Write};
 use flin_engine::log::{LogOptions, SharedLog};
@@ -31,7 +32,9 @@ use flin_replica::Message;
 use flin_storage::blocking::Blocking;
 use flin_storage::engine::Engine;
 use flin_storage::feature_level::FeatureLevel;
-use flin_storage::ids::{ClusterId, GroupId, NodeId, PartitionId, ReplicaId, Term, Timestamp};
+use flin_storage::ids::{
+    ClusterId, GroupId, LogIndex, NodeId, PartitionId, ReplicaId, Term, Timestamp,
+};
 use flin_storage::log::Log;
 
 use super::PARTITION;
@@ -295,6 +298,18 @@ impl TestNode {
             self.cluster_view.set_cluster(state.clone());
         }
         assert!(self.groups.send(input), "the mailbox has room");
+    }
+
+    /// Returns the writes that `group` has logged behind the index `after`.
+    pub fn logged_writes(&self, group: GroupId, after: LogIndex) -> Vec<Write> {
+        let end = self.log.last_index(group).next();
+        let mut writes = Vec::new();
+        for entry in self.log.entries(group, after.next(), end, u64::MAX).expect("entries") {
+            for section in Envelope::decode(entry.data).expect("a valid entry").sections {
+                writes.extend(section.writes().expect("valid writes"));
+            }
+        }
+        writes
     }
 
     /// Applies a report from another node.
