@@ -96,10 +96,14 @@ impl TestCluster {
         let mut state = self.state.lock().unwrap();
         apply(&mut state, change);
         let changed = Arc::new(state.clone());
-        for node in &self.nodes {
-            node.cluster_view.set_cluster(changed.clone());
-            assert!(node.groups.send(Input::Cluster(changed.clone())));
-        }
+
+        // A node that became a leader before it heard of the change would hand the leadership back.
+        self.network.without_deliveries(|| {
+            for node in &self.nodes {
+                node.cluster_view.set_cluster(changed.clone());
+                assert!(node.groups.send(Input::Cluster(changed.clone())));
+            }
+        });
     }
 
     /// Transfers leadership to `leaders`. This takes up to a second, because a leader only checks

@@ -111,6 +111,12 @@ impl Network {
         self.held_messages.lock().unwrap().entry(NodeId(node)).or_default();
     }
 
+    /// Runs `action`, during which no Raft message is delivered.
+    pub(super) fn without_deliveries(&self, action: impl FnOnce()) {
+        let _held = self.held_messages.lock().unwrap();
+        action();
+    }
+
     /// Clears all faults and delivers everything that was held back.
     pub fn heal(&self) {
         self.faults.send_replace(BTreeMap::new());
