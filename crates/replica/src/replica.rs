@@ -177,13 +177,9 @@ impl Replica {
 
     /// Advances the replica by one tick. Call this at regular intervals, and only once after a
     /// pause, because a burst of ticks triggers elections.
-    pub fn tick(&mut self) {
-        self.tick_patiently(0);
-    }
-
-    /// Works like [`Replica::tick`], but tolerates `extra_ticks` more of silence from the leader or
-    /// from the followers.
-    pub fn tick_patiently(&mut self, extra_ticks: u32) {
+    ///
+    /// The replica tolerates `extra_ticks` more of silence from the leader or from the followers.
+    pub fn tick(&mut self, extra_ticks: u32) {
         if !self.begin_call() {
             return;
         }

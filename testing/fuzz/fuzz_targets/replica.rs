@@ -117,7 +117,7 @@ impl Host {
             }
             8..15 => self.respond(input),
             15 | 16 => (0..=input.below(20)).for_each(|_| {
-                self.replica.tick();
+                self.replica.tick(0);
                 self.handle_ready();
             }),
             17 => self.replica.campaign(),

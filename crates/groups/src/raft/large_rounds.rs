@@ -6,7 +6,7 @@
 //!
 //! A node therefore marks itself as *slow* in its report before it starts such a round. Reports
 //! depend neither on the Raft thread's progress nor on its links. While a group's leader is on a
-//! slow node, its replicas [tolerate more silence](flin_replica::Replica::tick_patiently). The
+//! slow node, its replicas [tolerate more silence](flin_replica::Replica::tick). The
 //! tolerance is limited, because the node may fail in the meantime. If its connection breaks, the
 //! tolerance ends immediately.
 
@@ -74,7 +74,7 @@ impl Worker {
                 true => nodes.values().any(|node| slow_nodes.contains(node)),
                 false => leader.is_some_and(|node| slow_nodes.contains(node)),
             };
-            hosted.replica.tick_patiently(if is_patient { extra_ticks } else { 0 });
+            hosted.replica.tick(if is_patient { extra_ticks } else { 0 });
         }
     }
 }

@@ -347,7 +347,7 @@ mod tests {
             let ticks = options.election_ticks;
             let mut replica =
                 Replica::restore(options, self.log.clone(), configuration, applied).unwrap();
-            (0..ticks).for_each(|_| replica.tick());
+            (0..ticks).for_each(|_| replica.tick(0));
             replica.campaign();
             replica.leading()
         }

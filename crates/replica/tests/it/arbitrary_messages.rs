@@ -121,7 +121,7 @@ proptest! {
             let _ = cluster.deliver(InFlight { message, state });
             let replica = cluster.replica(ReplicaId(inner.to));
             if tick {
-                replica.tick();
+                replica.tick(0);
             }
 
             // A node steps many messages in one round, but a snapshot always ends the round.

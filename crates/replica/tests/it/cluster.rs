@@ -353,6 +353,6 @@ pub fn options(id: ReplicaId, seed: u64) -> Options {
 /// Ticks until leader stickiness allows the replica to vote again.
 pub fn wait_out_leader_stickiness(replica: &mut Replica) {
     for _ in 0..options(ReplicaId(1), 0).election_ticks {
-        replica.tick();
+        replica.tick(0);
     }
 }

@@ -18,7 +18,7 @@ pub fn cluster_with_leader() -> Cluster {
     cluster.replica(ReplicaId(1)).propose(Bytes::from_static(b"a")).unwrap();
     settle(&mut cluster);
     for _ in 0..2 {
-        cluster.replica(ReplicaId(1)).tick();
+        cluster.replica(ReplicaId(1)).tick(0);
     }
     settle(&mut cluster);
     assert_eq!(cluster.replica(ReplicaId(3)).status().commit, LogIndex(7));
@@ -360,7 +360,7 @@ fn replica_whose_log_cannot_be_read_stops_and_sends_nothing() {
     let leader = cluster.replica(ReplicaId(1));
     assert!(matches!(leader.ready(), Err(Error::Log { .. })));
     assert_eq!(leader.step(encoded(&reject)), Err(StepError::Stopped));
-    leader.tick();
+    leader.tick(0);
     assert!(leader.propose(Bytes::from_static(b"c")).is_err());
     assert!(matches!(leader.ready(), Err(Error::Log { .. })));
 }

@@ -204,7 +204,7 @@ fn change_that_is_compacted_before_it_is_reported_takes_effect() {
     write(&log, &mut replica);
     // Compact the log before the applied index is reported.
     log.write(&[LogEdit::Compact { group: GROUP, index: LogIndex(7) }]).unwrap();
-    replica.tick();
+    replica.tick(0);
     let next = voters(&[1]).after(&add(2)).unwrap();
     assert_eq!(*replica.configuration(), next);
     replica.apply_configuration(LogIndex(7), &next);

@@ -168,7 +168,7 @@ impl Simulation {
         for id in ids {
             let running = self.cluster.members[&id].replica.is_some();
             if running && self.rng.percent(75) {
-                self.cluster.replica(id).tick();
+                self.cluster.replica(id).tick(0);
                 self.maybe_run(id);
             }
         }
@@ -373,7 +373,7 @@ impl Simulation {
         let last = Bytes::from_static(b"the last");
         for round in 0..400 {
             for id in &ids {
-                self.cluster.replica(*id).tick();
+                self.cluster.replica(*id).tick(0);
                 self.work_without_faults(*id);
             }
 

@@ -129,7 +129,7 @@ fn new_replica_waits_for_a_snapshot() {
     cluster.add(ReplicaId(4), LogIndex(0), Term(0), Configuration::default());
     let blank = cluster.replica(ReplicaId(4));
     for _ in 0..40 {
-        blank.tick();
+        blank.tick(0);
         blank.campaign();
         assert!(blank.ready().unwrap().is_none());
     }
@@ -142,5 +142,5 @@ fn panics_if_the_caller_does_not_advance_a_ready() {
     let mut replica = restore(&log(&[]), 5).unwrap();
     replica.campaign();
     assert!(replica.ready().unwrap().is_some());
-    replica.tick();
+    replica.tick(0);
 }

@@ -297,7 +297,7 @@ impl ScriptRunner {
                 continue;
             }
             if let Some(replica) = &mut self.cluster().member(id).replica {
-                replica.tick();
+                replica.tick(0);
                 self.run_ready_loop(id.0, out);
             }
         }

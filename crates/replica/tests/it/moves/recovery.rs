@@ -29,7 +29,7 @@ impl Simulation {
                 if !self.is_up(id) {
                     self.cluster.start(id);
                 }
-                self.cluster.replica(id).tick();
+                self.cluster.replica(id).tick(0);
                 self.run_until(id, None);
                 self.drive(id);
             }

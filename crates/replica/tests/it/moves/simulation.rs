@@ -165,7 +165,7 @@ impl Simulation {
     fn tick(&mut self) {
         for id in self.ids() {
             if self.is_up(id) && self.rng.percent(75) {
-                self.cluster.replica(id).tick();
+                self.cluster.replica(id).tick(0);
                 self.maybe_run(id);
                 self.drive(id);
             }
