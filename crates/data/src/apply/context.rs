@@ -76,8 +76,9 @@ pub(crate) struct CommandState {
     pub ids_given: u64,
     /// Whether one of the command's writes has hit a lock.
     pub has_hit_lock: bool,
-    /// Whether the command fired queue or stream timers but left some due timers unfired.
-    pub has_more_timers: bool,
+    /// Whether the command stopped at its limit while it removed expired keys, or while it fired
+    /// queue or stream timers.
+    pub has_more_due: bool,
     /// The digest of the command's replies.
     pub replies: Digest,
     pub effects: CommandEffects,

@@ -405,6 +405,7 @@ impl ApplyContext<'_> {
             Write::ExpireDue { limit } => {
                 let limit = limit.min(EXPIRE_DUE_MAX) as usize;
                 let (removed, due_from) = self.buffer.remove_due(self.state, limit)?;
+                self.command.has_more_due = removed == limit;
                 self.state.due_from = due_from.min(timers::apply::fire_due(self, limit)?);
                 Reply::from_size(removed)
             }

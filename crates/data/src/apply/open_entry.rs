@@ -211,10 +211,10 @@ impl<'a> OpenEntry<'a> {
         (buffer.key_count(), buffer.ledger.size.total())
     }
 
-    /// Returns whether the last `ExpireDue` in `partition` fired queue or stream timers but left
-    /// some due timers unfired, and clears that flag.
-    pub fn take_has_more_timers(&mut self, partition: PartitionId) -> bool {
-        std::mem::take(&mut self.context(partition).command.has_more_timers)
+    /// Returns whether the last `ExpireDue` in `partition` stopped at its limit, and clears that
+    /// flag.
+    pub fn take_has_more_due(&mut self, partition: PartitionId) -> bool {
+        std::mem::take(&mut self.context(partition).command.has_more_due)
     }
 
     /// Returns the keyspace events that the writes have produced.

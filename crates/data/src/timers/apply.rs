@@ -30,6 +30,6 @@ pub(crate) fn fire_due(context: &mut ApplyContext<'_>, mut limit: usize) -> Resu
         next = remaining.map_or(next, |remaining| next.min(remaining));
     }
 
-    context.command.has_more_timers = has_fired && next <= now;
+    context.command.has_more_due |= has_fired && next <= now;
     Ok(next)
 }

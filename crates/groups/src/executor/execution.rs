@@ -157,11 +157,9 @@ impl Execution<'_> {
                 self.run_writes(partition, vec![write], oneshot::channel().0, now_ms)?;
 
                 let (keys_after, _) = self.entry.size_of(partition);
-                let removed = keys_before.saturating_sub(keys_after);
-                keys_left = keys_left.saturating_sub(removed);
+                keys_left = keys_left.saturating_sub(keys_before.saturating_sub(keys_after));
 
-                let may_have_more_keys = removed >= u64::from(EXPIRED_PER_COMMAND);
-                if self.entry.take_has_more_timers(partition) || may_have_more_keys {
+                if self.entry.take_has_more_due(partition) {
                     self.expiring.partitions.push_back(partition);
                 }
             }
