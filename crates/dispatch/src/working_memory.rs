@@ -17,7 +17,7 @@
 //! otherwise wait several times as long as the others. All its waits share one time limit
 //! ([`WaitTime`]).
 
-use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -58,11 +58,12 @@ pub(crate) struct Allowance {
 }
 
 /// The time for which one request has waited for working memory. A request has a new allowance for
-/// each way in which it runs, for example as a read and then as a transaction.
-#[derive(Clone, Copy, Default)]
+/// each way in which it runs, for example as a read and then as a transaction. Clones share the
+/// time.
+#[derive(Clone, Default)]
 pub(crate) struct WaitTime {
     /// The sum of the waits, each of which counts as at least 1 µs.
-    total_us: u32,
+    total_us: Arc<AtomicU64>,
 }
 
 /// The place at which a request joins the line.
@@ -110,15 +111,15 @@ impl Allowance {
         &self,
         clock: &dyn Clock,
         limit: Duration,
-        waited: &mut WaitTime,
+        waited: &WaitTime,
     ) -> Result<(), RequestError> {
-        let earlier = Duration::from_micros(waited.total_us.into());
+        let earlier = Duration::from_micros(waited.total_us.load(Relaxed));
         let turn = if earlier.is_zero() { Turn::Last } else { Turn::Next };
 
         let began_us = clock.monotonic_us();
         let result = with_timeout(clock, limit.saturating_sub(earlier), self.wait(turn)).await;
         let took_us = clock.monotonic_us().saturating_sub(began_us).max(1);
-        waited.total_us = waited.total_us.saturating_add(took_us.try_into().unwrap_or(u32::MAX));
+        waited.total_us.fetch_add(took_us, Relaxed);
 
         result.ok_or_else(|| RequestError::TryLater(Abort::NeedsMemory.to_string()))
     }
@@ -267,7 +268,7 @@ mod tests {
         let clock = TokioClock::start();
         let limit = Duration::from_secs(60);
         let pool = pool();
-        let mut waited = WaitTime::default();
+        let waited = WaitTime::default();
 
         // The request waits 40 seconds as a read, and then again as a transaction.
         let mut outcomes = Vec::new();
@@ -279,7 +280,7 @@ mod tests {
 
             let began_us = clock.monotonic_us();
             let wait = async {
-                let is_served = allowance.wait_at_most(&clock, limit, &mut waited).await.is_ok();
+                let is_served = allowance.wait_at_most(&clock, limit, &waited).await.is_ok();
                 (is_served, (clock.monotonic_us() - began_us) / 1_000_000)
             };
             let run_other = async {

@@ -91,8 +91,8 @@ impl RequestBatch {
                 return Ok(BatchProgress { done: progress.done, is_declined: false });
             }
 
-            let time = &mut self.requests[0].memory_wait;
-            let waited = Box::pin(self.submission.wait_for_memory(&allowance, time)).await;
+            let time = self.memory_wait();
+            let waited = Box::pin(self.submission.wait_for_memory(&allowance, &time)).await;
             waited.map_err(|error| StepError::Failed { count: 1, error })?;
             if self.submission.is_returned_to_origin() {
                 return Ok(BatchProgress::default());
@@ -214,8 +214,8 @@ impl OptimisticBatch for RequestBatch {
         Ok(done)
     }
 
-    fn memory_wait(&mut self) -> &mut WaitTime {
-        &mut self.requests[0].memory_wait
+    fn memory_wait(&mut self) -> WaitTime {
+        self.requests[0].memory_wait.get_or_insert_default().clone()
     }
 }
 

@@ -50,7 +50,8 @@ pub(crate) struct LocatedRequest {
     /// The size of the reply for which the request was rolled back, if it runs again once there is
     /// memory.
     pub(super) refused_reply_bytes: Option<usize>,
-    pub(super) memory_wait: WaitTime,
+    /// The time for which the request has waited for working memory, if it has had to wait.
+    pub(super) memory_wait: Option<WaitTime>,
     output: Option<RunOutput>,
     /// The total time of the request's runs on this node.
     pub(super) duration_us: u32,
@@ -165,7 +166,7 @@ impl LocatedRequest {
             bulk: Bulk::No,
             rolled_back: None,
             refused_reply_bytes: None,
-            memory_wait: WaitTime::default(),
+            memory_wait: None,
             output: None,
             duration_us: 0,
         }
@@ -178,6 +179,7 @@ impl LocatedRequest {
             content,
             rolled_back: None,
             refused_reply_bytes: None,
+            memory_wait: self.memory_wait.clone(),
             output: None,
             duration_us: 0,
             ..*self

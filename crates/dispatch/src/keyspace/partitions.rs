@@ -13,7 +13,6 @@ use flin_data::transaction::MemoryBudget as _;
 use flin_groups::routing::cluster_shard::ClusterShard;
 use flin_storage::ids::PartitionId;
 use futures::future::{TryFutureExt as _, try_join_all};
-use tokio::sync::Mutex;
 
 use super::reply::unexpected;
 use super::{Keyspace, OperationError, Result};
@@ -34,7 +33,7 @@ pub(crate) struct VisiblePartitions<'a> {
     next_yield_us: AtomicU64,
     /// The working memory for the names that a listing has collected.
     allowance: Arc<Allowance>,
-    memory_wait: Mutex<WaitTime>,
+    memory_wait: WaitTime,
 }
 
 impl<'a> VisiblePartitions<'a> {
@@ -45,7 +44,7 @@ impl<'a> VisiblePartitions<'a> {
     ) -> Self {
         let next_yield_us = (keyspace.services.clock.monotonic_us() + YIELD_INTERVAL_US).into();
         let allowance = keyspace.services.working_memory.allowance();
-        let memory_wait = Mutex::default();
+        let memory_wait = WaitTime::default();
         VisiblePartitions { keyspace, user, shard, next_yield_us, allowance, memory_wait }
     }
 
@@ -132,8 +131,7 @@ impl Partitions for VisiblePartitions<'_> {
 
     async fn wait_for_memory(&self) -> Result<()> {
         let clock = &*self.keyspace.services.clock;
-        let mut time = self.memory_wait.lock().await;
-        let waited = self.allowance.wait_at_most(clock, WAIT_TIMEOUT, &mut time);
+        let waited = self.allowance.wait_at_most(clock, WAIT_TIMEOUT, &self.memory_wait);
         waited.await.map_err(|error| OperationError::Failed { error, is_write: false })
     }
 

@@ -100,7 +100,7 @@ pub(crate) trait OptimisticBatch: flin_groups::RequestBatch {
     ) -> Result<usize, Interrupt>;
 
     /// Returns how long the first request has waited for working memory.
-    fn memory_wait(&mut self) -> &mut WaitTime;
+    fn memory_wait(&mut self) -> WaitTime;
 }
 
 /// The reason why a run of a request stopped without a reply.
@@ -338,11 +338,8 @@ impl<R: Requests> Runner<R> {
                 // limits the number of such runs.
                 permit.take();
 
-                let mut time = *lock(&refused.requests).memory_wait();
-                let waited = refused.submission.wait_for_memory(&allowance, &mut time).await;
-                *lock(&refused.requests).memory_wait() = time;
-
-                match waited {
+                let waited = lock(&refused.requests).memory_wait();
+                match refused.submission.wait_for_memory(&allowance, &waited).await {
                     Err(error) => return refused.reply(Err(error)),
                     Ok(()) if refused.submission.is_returned_to_origin() => {
                         return refused.give_back();

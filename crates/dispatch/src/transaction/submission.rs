@@ -193,7 +193,7 @@ impl Submission {
     pub(crate) async fn wait_for_memory(
         &self,
         allowance: &Allowance,
-        waited: &mut WaitTime,
+        waited: &WaitTime,
     ) -> Result<(), RequestError> {
         let clock = &*self.services.clock;
         if !self.is_forwarded() {
