@@ -6,6 +6,7 @@
 //! failed sync, the page cache still holds bytes that will never reach the disk. Only the creation
 //! of a directory is durable immediately.
 
+mod file;
 mod inode;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -13,8 +14,9 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard};
 
-use flin_storage::disk::{Disk, DiskFile};
+use flin_storage::disk::Disk;
 
+pub use self::file::MemoryFile;
 use self::inode::Inode;
 use rand_xoshiro::SplitMix64;
 use rand_xoshiro::rand_core::{RngCore as _, SeedableRng as _};
@@ -22,17 +24,6 @@ use rand_xoshiro::rand_core::{RngCore as _, SeedableRng as _};
 /// An in-memory [`Disk`]. Clones are handles to the same disk.
 #[derive(Clone, Debug, Default)]
 pub struct MemoryDisk(Arc<Mutex<State>>);
-
-/// The errno that a failed read returns.
-const EIO: i32 = 5;
-
-/// An open file on a [`MemoryDisk`]. All calls on it fail after a crash.
-#[derive(Debug)]
-pub struct MemoryFile {
-    disk: MemoryDisk,
-    inode: usize,
-    epoch: u64,
-}
 
 /// The kinds of crashes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -364,82 +355,10 @@ impl Disk for MemoryDisk {
     }
 }
 
-impl MemoryFile {
-    fn state(&self) -> io::Result<MutexGuard<'_, State>> {
-        let state = self.disk.state();
-        if state.epoch != self.epoch {
-            return Err(io::Error::other("the power failed after this file was opened"));
-        }
-        state.check()?;
-        Ok(state)
-    }
-}
-
-impl DiskFile for MemoryFile {
-    fn read_at(&self, bytes: &mut [u8], offset: u64) -> io::Result<()> {
-        let mut state = self.state()?;
-        if state.is_unreadable {
-            return Err(io::Error::from_raw_os_error(EIO));
-        }
-
-        let offset = usize::try_from(offset).map_err(io::Error::other)?;
-        state.inodes[self.inode].is_evicted = false;
-        let source = state.inodes[self.inode].bytes.get(offset..offset + bytes.len());
-        bytes.copy_from_slice(source.ok_or(io::ErrorKind::UnexpectedEof)?);
-        Ok(())
-    }
-
-    fn write_at(&self, bytes: &[u8], offset: u64) -> io::Result<()> {
-        let mut state = self.state()?;
-        state.change()?;
-        if std::mem::take(&mut state.write_fails) {
-            return Err(io::Error::other("failpoint: write"));
-        }
-
-        let offset = usize::try_from(offset).map_err(io::Error::other)?;
-        let full = state.full;
-        let inode = &mut state.inodes[self.inode];
-        if full && offset + bytes.len() > inode.bytes.len() {
-            return Err(io::ErrorKind::StorageFull.into());
-        }
-        inode.write(offset, bytes);
-        Ok(())
-    }
-
-    fn sync_data(&self) -> io::Result<()> {
-        let mut state = self.state()?;
-        state.change()?;
-        let result = state.sync_result();
-        let inode = &mut state.inodes[self.inode];
-        match result {
-            Ok(()) => inode.sync(),
-            Err(_) => inode.fail_sync(),
-        }
-        result
-    }
-
-    fn allocate(&self, len: u64) -> io::Result<()> {
-        let mut state = self.state()?;
-        state.change()?;
-        state.check_space()?;
-        let len = usize::try_from(len).map_err(io::Error::other)?;
-        state.inodes[self.inode].grow(len);
-        Ok(())
-    }
-
-    fn evict(&self) {
-        if let Ok(mut state) = self.state() {
-            state.inodes[self.inode].is_evicted = true;
-        }
-    }
-
-    fn len(&self) -> io::Result<u64> {
-        Ok(self.state()?.inodes[self.inode].bytes.len() as u64)
-    }
-}
-
 #[cfg(test)]
 mod tests {
+    use flin_storage::disk::DiskFile;
+
     use super::*;
 
     fn disk() -> MemoryDisk {
