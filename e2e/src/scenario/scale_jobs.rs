@@ -1,4 +1,4 @@
-//! Runs BullMQ alongside a 2 GiB cache while the cluster scales from 3 nodes to 6 and back.
+//! Runs BullMQ alongside a large cache while the cluster scales from 3 nodes to 6 and back.
 //!
 //! With the default key families, the cache spreads across the nodes. Without key families, BullMQ
 //! ties all partitions together, so they stay on three nodes until those nodes' disks fill up.
@@ -12,7 +12,9 @@ use serde_json::{Value, json};
 use tokio::process::Command;
 use tokio::time::{Instant, sleep};
 
-use super::scale_large::{FREE_DISK_GIB, PARTITIONS, VALUE_BYTES, bulk, print_progress};
+use super::scale_large::{
+    DATA_BYTES, FREE_DISK_GIB, PARTITIONS, VALUE_BYTES, bulk, print_progress,
+};
 use crate::harness::{
     FlinCluster, Kubernetes, Machine, Observation, SmallDisks, TestNamespace, condition,
     small_spec_with, with_namespace,
@@ -20,7 +22,7 @@ use crate::harness::{
 use crate::under_load::{LoadOptions, LoadedCluster, with_load};
 
 /// How long each of the two scenarios may take.
-pub(super) const TIME_MAX: Duration = Duration::from_secs(1_800);
+pub(super) const TIME_MAX: Duration = Duration::from_secs(2_400);
 
 /// The BullMQ script, whose packages must be in `NODE_PATH`. It runs on the host because no image
 /// contains Node.js.
@@ -31,13 +33,18 @@ const NODE_MEMORY_MIB: u32 = 1_024;
 const WARM_UP: Duration = Duration::from_secs(60);
 /// How long the layout is watched after each change.
 const STABILITY_WINDOW: Duration = Duration::from_secs(45);
-const SETTLE_TIMEOUT: Duration = Duration::from_secs(480);
+/// How long a change may take. It moves 3 GiB, and the moves slow down to about 6 MiB/s in total
+/// when the clients keep the CPUs busy.
+const SETTLE_TIMEOUT: Duration = Duration::from_secs(720);
 
 /// The storage class of the disks that fill up. Each worker has two of them.
 const SMALL_CLASS: &str = "e2e-scale-tied";
 
 /// The size of each of those disks.
 const SMALL_DISK_MIB: u32 = 4_096;
+/// The size of the cache before it grows. Together with the Raft log and a compaction's output, it
+/// must stay below 70% of a small disk, where tied partitions begin to move.
+const TIED_DATA_BYTES: u64 = 1 << 30;
 /// The number of new keys per second, which amounts to 5 MiB/s.
 const GROWTH_PER_SECOND: u64 = (5 << 20) / VALUE_BYTES;
 
@@ -52,7 +59,7 @@ pub(super) async fn spread(kubernetes: &Kubernetes) -> Result<String> {
 
     with_namespace(kubernetes, "e2e-scale-jobs", async |namespace| {
         let spec = json!({"storage": {"size": "9Gi", "onScaleDown": "Delete"}});
-        scale_up_and_down(namespace, spec, NODE_MEMORY_MIB, async |_, seen| {
+        scale_up_and_down(namespace, spec, NODE_MEMORY_MIB, DATA_BYTES, async |_, seen| {
             let last_scale_up = seen.string_at("/status/raftGroups/lastScaleUp");
             ensure!(
                 last_scale_up.contains("stores from 100% to 5"),
@@ -74,11 +81,14 @@ pub(super) async fn tied(kubernetes: &Kubernetes) -> Result<String> {
 
     let result = with_namespace(kubernetes, "e2e-scale-tied", async |namespace| {
         let storage = json!({"size": "1Gi", "storageClassName": SMALL_CLASS, "retain": "Delete"});
-        let spec = json!({"keyFamilies": [], "storage": storage});
 
-        // The small disks are in memory, and their files count against the pod's memory limit.
+        // The small disks are in memory, and their files count against the pod's memory limit. The
+        // write buffers must not grow with that limit, or their compactions would fill the disks.
         let memory_mib = NODE_MEMORY_MIB + SMALL_DISK_MIB;
-        scale_up_and_down(namespace, spec, memory_mib, async |loaded, seen| {
+        let config = json!({"writeBufferBytes": (NODE_MEMORY_MIB / 32) << 20});
+        let spec = json!({"keyFamilies": [], "storage": storage, "config": config});
+
+        scale_up_and_down(namespace, spec, memory_mib, TIED_DATA_BYTES, async |loaded, seen| {
             let members = &seen.cluster().context("the nodes were never observed")?.members;
             let empty = members.iter().filter(|member| member.replicas == 0).count();
             ensure!(reason(&seen.object) == "KeysUsedTogether" && empty == 3, "{}", seen.summary());
@@ -94,12 +104,13 @@ pub(super) async fn tied(kubernetes: &Kubernetes) -> Result<String> {
     result
 }
 
-/// Creates a cluster with the given spec fields, fills it, and scales it up and down under load.
-/// `on_six` checks the cluster while it has six nodes.
+/// Creates a cluster with the given spec fields, fills it with `bytes` of data, and scales it up
+/// and down under load. `on_six` checks the cluster while it has six nodes.
 async fn scale_up_and_down(
     namespace: &TestNamespace,
     mut fields: Value,
     memory_mib: u32,
+    bytes: u64,
     on_six: impl AsyncFnOnce(&LoadedCluster, &Observation) -> Result<String>,
 ) -> Result<String> {
     fields["partitions"] = PARTITIONS.into();
@@ -108,7 +119,7 @@ async fn scale_up_and_down(
         "limits": {"memory": format!("{memory_mib}Mi")},
     });
     let cluster = FlinCluster::create_available(namespace, "jobs", small_spec_with(fields)).await?;
-    bulk(&cluster, "fill").await.context("write the data")?;
+    bulk(&cluster, "fill", bytes).await.context("write the data")?;
 
     let options = LoadOptions::modest(CLIENT_KEYS, PARTITIONS);
     let (summary, _) = with_load(&cluster, &options, async |loaded| {
@@ -126,7 +137,7 @@ async fn scale_up_and_down(
     })
     .await?;
 
-    bulk(&cluster, "verify").await.context("read the data")?;
+    bulk(&cluster, "verify", bytes).await.context("read the data")?;
     Ok(summary)
 }
 

@@ -27,7 +27,7 @@ use crate::under_load::{LoadOptions, LoadedCluster, summarize, with_load};
 /// start.
 pub(super) const TIME_MAX: Duration = Duration::from_secs(1_800);
 
-const DATA_BYTES: u64 = 2 << 30;
+pub(super) const DATA_BYTES: u64 = 2 << 30;
 /// The free disk space required. All nodes share one disk, where their data takes about 10 GiB and
 /// they keep another 10 GiB free.
 pub(super) const FREE_DISK_GIB: u64 = 25;
@@ -69,7 +69,7 @@ pub(super) async fn run(kubernetes: &Kubernetes) -> Result<String> {
             },
         }));
         let cluster = FlinCluster::create_available(namespace, "large", spec).await?;
-        bulk(&cluster, "fill").await.context("write the data")?;
+        bulk(&cluster, "fill", DATA_BYTES).await.context("write the data")?;
 
         let options = LoadOptions::modest(CLIENT_KEYS, PARTITIONS);
         let (changes, settled) = with_load(&cluster, &options, async |loaded| {
@@ -86,17 +86,17 @@ pub(super) async fn run(kubernetes: &Kubernetes) -> Result<String> {
         })
         .await?;
 
-        bulk(&cluster, "verify").await.context("read the data")?;
+        bulk(&cluster, "verify", DATA_BYTES).await.context("read the data")?;
         let keys = DATA_BYTES / VALUE_BYTES;
         Ok(format!("{changes}; all {keys} values are correct; {}", summarize(&settled)))
     })
     .await
 }
 
-/// Runs `load fill` or `load verify` in a Job.
-pub(super) async fn bulk(cluster: &FlinCluster, verb: &str) -> Result<()> {
+/// Runs `load fill` or `load verify` for `bytes` of data in a Job.
+pub(super) async fn bulk(cluster: &FlinCluster, verb: &str, bytes: u64) -> Result<()> {
     let address = cluster.address();
-    let keys = DATA_BYTES / VALUE_BYTES;
+    let keys = bytes / VALUE_BYTES;
     let args = format!(
         "load {verb} --target {address} --mode cluster --request-timeout-ms 30000 --keys {keys} \
          --value-bytes {VALUE_BYTES}"

@@ -15,7 +15,7 @@ use tokio::time::Instant;
 use super::data::Session;
 use super::{await_archive, create_store};
 use crate::harness::{FlinCluster, Kubernetes, Machine, Resource, small_spec_with, with_namespace};
-use crate::scenario::scale_large::{self, FREE_DISK_GIB, PARTITIONS, bulk};
+use crate::scenario::scale_large::{self, DATA_BYTES, FREE_DISK_GIB, PARTITIONS, bulk};
 use crate::under_load::{LoadOptions, summarize, with_load};
 
 const CARTS: usize = 10_000;
@@ -63,7 +63,7 @@ pub(in crate::scenario) async fn run(kubernetes: &Kubernetes) -> Result<String> 
             },
         }));
         let cluster = FlinCluster::create_available(namespace, "shop", spec).await?;
-        bulk(&cluster, "fill").await.context("write the data")?;
+        bulk(&cluster, "fill", DATA_BYTES).await.context("write the data")?;
 
         // Half of the carts are in the full backup, and the others are in its log.
         let mut session = Session::open(&cluster).await?;
@@ -89,7 +89,7 @@ pub(in crate::scenario) async fn run(kubernetes: &Kubernetes) -> Result<String> 
         })
         .await?;
 
-        bulk(&cluster, "verify").await.context("read the other data")?;
+        bulk(&cluster, "verify", DATA_BYTES).await.context("read the other data")?;
         Ok(format!("{times}; {}", summarize(&load)))
     })
     .await
